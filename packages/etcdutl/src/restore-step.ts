@@ -12,7 +12,7 @@ export async function takeStep(io: ToolIo, run: (io: ToolIo) => Promise<number>)
     const keptInput = restoreStep.name === "plan" ? io.keptInput : undefined;
     if (!keptInput) io.keptInput?.[Symbol.dispose]();
     if (restoreStep.name !== "discard") return await run({ ...io, argv, restoreStep, keptInput });
-    await discardBuilt({ dataDir: restoreStep.dataDir, walDir: "" }, Date.now());
+    await discardBuilt(restoreStep, Date.now());
     return SUCCESS;
   } catch (error) {
     io.err.write(`Error: ${offlineErrorText(error)}\n`);

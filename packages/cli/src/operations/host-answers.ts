@@ -98,7 +98,7 @@ export type RestoreStep =
   /** Prints a {@link ReplacedAnswer}. */
   | { readonly name: "exchange" }
   /** Removes what was built. It needs no command line. */
-  | { readonly name: "discard"; readonly dataDir: string };
+  | { readonly name: "discard"; readonly dataDir: string; readonly walDir: string };
 
 /** A host's member, compared with a plan. */
 export interface MemberState {

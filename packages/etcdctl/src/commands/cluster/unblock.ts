@@ -1,10 +1,10 @@
 // Calls off a restore or a recovery that has replaced no member, or removes what a finished one has left.
 import { commandLine, sentence } from "@etcd-ts/cli";
 import type { Outcome, Session, Unreached } from "../../hosts/session.ts";
-import { HostError } from "../../hosts/steps.ts";
+import { HostError, onAll } from "../../hosts/steps.ts";
 import { connectHosts, type HostOptions } from "./common/connect.ts";
 import { endJob, heldReport } from "./job/end.ts";
-import { recordedFacts } from "./job/record.ts";
+import { recordedFacts, requireOwnRecord } from "./job/record.ts";
 import { rollBack } from "./job/roll-back.ts";
 import { examineJob, type Job, unlistedHosts } from "./job/state.ts";
 
@@ -12,11 +12,16 @@ const UNCHANGED = sentence("Nothing was changed.");
 
 function refusalOf(job: Job, { invocation }: HostOptions): HostError {
   const unlisted = unlistedHosts(job);
+  const fact =
+    job.phase === "superseded"
+      ? `the other hosts of the \`cluster ${job.command}\` have become another cluster since`
+      : `the unfinished \`cluster ${job.command}\` may have replaced a member`;
   return new HostError(
-    `the unfinished \`cluster ${job.command}\` may have replaced a member, so the old members must not start`,
-    unlisted.length > 0 &&
+    `${fact}, so the old members must not start`,
+    job.phase === "irreversible" &&
+      unlisted.length > 0 &&
       sentence(`Only all of its hosts can show that it has not. It also has ${unlisted.join(", ")}.`),
-    sentence("For the command that finishes it, run:"),
+    sentence("For the next step, run:"),
     commandLine(invocation.with({ command: "doctor" })),
   );
 }
@@ -41,9 +46,10 @@ export async function unblockCluster(session: Session, options: HostOptions): Pr
       return examined;
     },
   });
+  await onAll(machines, requireOwnRecord);
   const job = await examineJob(machines);
   session.say(unreached.map(({ error }) => [sentence(`Error: ${error.message}`), error.details]));
-  if (job?.phase === "irreversible") throw refusalOf(job, options);
+  if (job?.phase === "irreversible" || job?.phase === "superseded") throw refusalOf(job, options);
 
   const facts = { command: job?.command, isCalledOff: job?.phase === "reversible" };
   session.say(sentence(planOf(job)));

@@ -4,7 +4,7 @@ import { quorumOf } from "../../../members/members.ts";
 import { toleratesDownVoters } from "../../../members/versions.ts";
 import { idOf } from "../common/members.ts";
 import { clusterIdOf, type SourceRestore } from "../job/record.ts";
-import type { Job } from "../job/state.ts";
+import { isUnfinished, type Job } from "../job/state.ts";
 import {
   type FoundCluster,
   type HostState,
@@ -244,7 +244,7 @@ export function diagnose(outage: Outage): Diagnosis {
   const { hosts, unexamined, job } = outage;
   const unmounted = hosts.filter(({ missingMounts }) => missingMounts.length > 0);
   if (unmounted.length > 0) return { kind: "unmounted", hosts: unmounted };
-  if (job?.command === "restore" && job.phase !== "finished") return { kind: "finish restore", job };
+  if (isUnfinished(job) && job.command === "restore") return { kind: "finish restore", job };
   if (outage.clusters.some((cluster) => mayHaveUnseenLeader(cluster, outage)))
     return { kind: "login refused", hosts: hosts.filter(({ view }) => view?.isLoginRefused) };
 

@@ -257,7 +257,7 @@ function finishRestoreStep(job: Job, context: StepContext): Step {
 /** Adds the step that ends a job which has replaced no member, or which has finished, but still blocks other units. */
 function withUnblock(next: Step, context: StepContext): Step {
   const { job, clusters } = context.outage;
-  if (!job || job.phase === "irreversible") return next;
+  if (!job || job.phase === "irreversible" || job.phase === "superseded") return next;
   const command = context.invocation.with({ command: "unblock", hosts: hostsOf(job, context) });
   if (job.phase === "finished") {
     const held = [...new Set(job.hosts.flatMap(({ record }) => heldIn(record)))];

@@ -54,7 +54,7 @@ async function doctor(hosts = "a b c") {
 }
 
 async function succeed(line: string) {
-  const outcome = await cluster.paste(line.startsWith("etcdctl") ? line : `etcdctl cluster ${line}`);
+  const outcome = await cluster.paste(/^(?:env|etcdctl) /.test(line) ? line : `etcdctl cluster ${line}`);
   expect(outcome.exit, outcome.out + outcome.err).toBe(0);
   return outcome;
 }
@@ -315,6 +315,42 @@ it("doctor names the copy of a restore that was killed at its question, and the 
   expect([exit, leftovers(), cluster.events]).toEqual([0, [], []]);
 });
 
+describe.each([
+  ["a restore before its exchange", RESTORE, MARK],
+  ["a restore during its exchange", RESTORE, EXCHANGE],
+  ["a recovery before its exchange", "recover a b c", MARK],
+])("a host that was lost in %s, and returns to a cluster that was restored without it,", (_, line, call) => {
+  beforeEach(async () => {
+    if (line !== RESTORE) wipe("ab");
+    await cluster.killAt(call, line);
+    host("c").login = "unreachable";
+    await succeed(`restore ${SNAPSHOT} a b -- --initial-cluster a=http://a:2380,b=http://b:2380`);
+    host("c").login = "works";
+  });
+
+  it("is not unblocked, and joins by doctor's first command", async () => {
+    const { exit, err } = await cluster.run("unblock a b c");
+    expect([exit, err, withBlocked("etcd")]).toEqual([1, expect.stringContaining("another cluster"), "c"]);
+    const { commands } = await doctor();
+    expect(commands.join()).not.toMatch(/unblock|cluster restore/);
+    await succeed(commands[0]!);
+    expect([(await doctor()).exit, withActive("etcd"), leftovers()]).toEqual([0, "abc", []]);
+  });
+
+  it("is not started by the rollback of a further restore", async () => {
+    cluster.after["stop etcd on a"] = cluster.interrupt;
+    await cluster.run(`${RESTORE} -- --initial-cluster a=http://a:2380,b=http://b:2380,c=http://c:2380`);
+    expect(withActive("etcd")).toBe("ab");
+  });
+});
+
+it("cluster unblock lifts no block for the record of another data directory", async () => {
+  each("bc", (name) => Object.assign(host(name), { failing: EXCHANGE }));
+  await cluster.run(RESTORE);
+  const { exit, err } = await cluster.run("unblock /srv/other a b c");
+  expect([exit, err, withBlocked("etcd")]).toEqual([1, expect.stringContaining(RECORD), "abc"]);
+});
+
 describe("the plan.json of release 0.17.0", () => {
   const DROP_IN = "/etc/systemd/system/etcd.service.d/etcd-ts-blocked.conf";
   const members = "a=http://a:2380,b=http://b:2380,c=http://c:2380";
@@ -350,9 +386,15 @@ describe("the plan.json of release 0.17.0", () => {
 
   it("can be called off only if it has replaced no member", async () => {
     stage("");
-    await succeed("unblock a b c");
+    expect((await succeed("unblock a b c")).out).toContain("on a: systemctl start etcd\n");
     expect(leftovers()).toEqual([]);
     stage("a");
+    expect([(await cluster.run("unblock a b c")).exit, withBlocked("etcd")]).toEqual([1, "abc"]);
+  });
+
+  it("cannot be called off if the plan that it has overwritten has replaced a member", async () => {
+    stage("a");
+    Object.assign(host("a").data!.history, { restored: "earlier:1050" });
     expect([(await cluster.run("unblock a b c")).exit, withBlocked("etcd")]).toEqual([1, "abc"]);
   });
 });

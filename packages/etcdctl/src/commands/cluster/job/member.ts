@@ -126,8 +126,11 @@ export async function exchangeMember(machine: Machine, plan: AnyMachinePlan): Pr
 
 /** Once it has returned, no exchange that an earlier call has asked for can still happen. */
 export async function discardBuilt(machine: Machine): Promise<void> {
-  const { host, dataDir } = machine;
+  const { host, dataDir, walDir = "" } = machine;
   // flock would create a file in its place.
   await host.must(["mkdir", "-pm", "700", WORK], `cannot create ${WORK}`);
-  await host.must(wordsOf(machine, { name: "discard", dataDir }), `cannot remove the new member from ${dataDir}`);
+  await host.must(
+    wordsOf(machine, { name: "discard", dataDir, walDir }),
+    `cannot remove the new member from ${dataDir}`,
+  );
 }

@@ -104,6 +104,7 @@ const READ_ALL =
 interface SavedFiles {
   readonly records: readonly JobRecord[];
   readonly plan: SavedPlan | undefined;
+  readonly files: readonly string[];
 }
 
 /** @throws HostError if a file cannot be read or understood */
@@ -111,7 +112,9 @@ async function readFiles(host: Host): Promise<SavedFiles> {
   const { stdout } = await host.must(shell(READ_ALL, WORK, PLAN), `cannot read the files in ${WORK}`);
   const records: JobRecord[] = [];
   let plan: SavedPlan | undefined;
-  for (const [, file, text = ""] of stdout.matchAll(/(.+)\n(.*)\n/g)) {
+  const files: string[] = [];
+  for (const [, file = "", text = ""] of stdout.matchAll(/(.+)\n(.*)\n/g)) {
+    files.push(file);
     const found = answerOf<Partial<JobRecord & SavedPlan> | null>({ stdout: text });
     if (file === PLAN && found?.plan?.anyMachine?.flags && found.units) plan = found as SavedPlan;
     else if (found?.units?.ran && found.isBlocked !== undefined) records.push(found as JobRecord);
@@ -122,7 +125,7 @@ async function readFiles(host: Host): Promise<SavedFiles> {
       );
     }
   }
-  return { records, plan };
+  return { records, plan, files };
 }
 
 /** Returns what an earlier run has found out about this host while etcd ran. It waits for a step that has outlived that run. */
@@ -163,6 +166,19 @@ export async function readRecord(machine: Machine): Promise<JobRecord | undefine
   // A job that follows a plan has taken over its exchange.
   const ofPlan = plan && !own?.hosts ? await recordFrom(machine, plan) : undefined;
   return ofPlan && (ofPlan.isBlocked || !own?.isBlocked) ? ofPlan : own;
+}
+
+/** @throws HostError if etcd is blocked for the record of another data directory, which nobody would judge */
+export async function requireOwnRecord(machine: Machine): Promise<void> {
+  const { files, plan } = await readFiles(machine.host);
+  const own = [recordFileOf(machine), ...(plan && (await recordFrom(machine, plan)) ? [PLAN] : [])];
+  for (const file of files) {
+    if (own.includes(file) || !(await isBlockedBy(machine, file))) continue;
+    throw new HostError(
+      `the job that blocks etcd on ${machine.address} is not for the data directory ${machine.dataDir}`,
+      sentence(`Name the directory that is in its record, ${file}.`),
+    );
+  }
 }
 
 /** Neither a lost connection nor a power cut leaves half a file. */

@@ -46,7 +46,9 @@ interface Released {
 /** A damaged member stays stopped, because a start can remove its last writes. An empty one could elect a member that lacks some. */
 async function release(session: Session, { machine, record }: JobHost): Promise<Released> {
   const { ran = [], restarted = [], held = [] } = record?.isBlocked ? record.units : {};
-  const units = [...new Set([...ran, ...restarted])].filter((name) => !held.includes(name));
+  // A plan of release 0.17.0 has no hosts, and does not say whether etcd ran.
+  const mayHaveRun = record?.isBlocked && !record.hosts ? [machine.runner.unit.name] : [];
+  const units = [...new Set([...ran, ...mayHaveRun, ...restarted])].filter((name) => !held.includes(name));
   const wasStopped = ran.length > 0 && (await isStopped(machine));
   const isStarted = ran.length > 0 && (!wasStopped || (await hasIntactData(session, machine)));
   await liftBlocks(machine, undefined);
@@ -95,7 +97,7 @@ export async function rollBack(
     return { machine, record: await readRecord(machine) };
   });
   const job = await judgeJob(hosts, unsent);
-  if (job?.phase === "irreversible") {
+  if (job?.phase === "irreversible" || job?.phase === "superseded") {
     const needless = hosts.filter(({ record }) => !record || isBuilding(record));
     await onReachable(needless, ({ machine }) => cleanHost(machine));
     return { report: unfinishedReport(job.command), isDone: false, started: [] };

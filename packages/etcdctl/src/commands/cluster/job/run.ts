@@ -12,7 +12,7 @@ import { type AllDependents, type Dependents, withEarlier } from "./dependents.t
 import { exchangeMember } from "./member.ts";
 import { type Exchange, heldIn, type JobRecord, type RestoreCommand, type StoppedUnits, saveRecord } from "./record.ts";
 import { rollBack } from "./roll-back.ts";
-import type { Job } from "./state.ts";
+import { isUnfinished, type Job } from "./state.ts";
 
 /** A machine, with the name of its member. */
 export type NamedMachine = Machine & { readonly name: string };
@@ -32,7 +32,7 @@ export interface RunOptions extends HostOptions {
 /** Returns the units that an earlier run has stopped. A later run would take that for their usual state. */
 export function earlierUnits(job: Job | undefined, { address, dataDir }: Machine): StoppedUnits | undefined {
   const record = job?.hosts.find(({ machine }) => machine.address === address && machine.dataDir === dataDir)?.record;
-  if (!record || job?.phase !== "finished") return record?.units;
+  if (!record || isUnfinished(job)) return record?.units;
   return {
     member: record.units.member,
     held: heldIn(record),
@@ -111,7 +111,7 @@ export class JobRun {
   async begin(): Promise<void> {
     this.#session.requireLocks();
     await this.#update(async (machine) => {
-      if (this.recordOf(machine) && this.#earlier?.phase !== "finished") return undefined;
+      if (this.recordOf(machine) && isUnfinished(this.#earlier)) return undefined;
       const record = this.#newRecord(machine);
       await saveRecord(machine, record);
       return record;
@@ -204,6 +204,8 @@ export class JobRun {
       return record;
     });
     this.#unsent = undefined;
+    const addresses = members.map(({ machine }) => machine.address).join(", ");
+    this.#session.say(members.length > 0 && sentence(`Restoring ${addresses}`));
     return onAll(members, (member) => exchangeOn(this.#session, member, exchange));
   }
 

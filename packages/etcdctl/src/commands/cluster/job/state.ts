@@ -1,5 +1,5 @@
 // How far the restore or recovery has come whose records the hosts have.
-import { type Report, warning } from "@etcd-ts/cli";
+import { EMPTY_REVISION, type Report, warning } from "@etcd-ts/cli";
 import type { MemberState } from "@etcd-ts/cli/operations";
 import type { Machine } from "../../../hosts/machine.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
@@ -16,8 +16,16 @@ export interface JobHost {
  * - `reversible`: it is proven that no member has been replaced.
  * - `irreversible`: one may have been, so the old members must not start.
  * - `finished`: only its files and the blocks of the held units are left.
+ * - `superseded`: its other hosts have become another cluster without the blocked ones, which can only join that.
  */
-export type Phase = "reversible" | "irreversible" | "finished";
+export type Phase = "reversible" | "irreversible" | "finished" | "superseded";
+
+export const isUnfinished = (job: Job | undefined): job is Job & { readonly phase: "reversible" | "irreversible" } =>
+  job?.phase === "reversible" || job?.phase === "irreversible";
+
+/** A restore and a recovery give all members new IDs. Returns false if one of the lists is unknown. */
+export const areOtherMembers = (ours: readonly { id: string }[], theirs: readonly { id: string }[]): boolean =>
+  ours.length > 0 && theirs.length > 0 && !ours.some(({ id }) => theirs.some((each) => each.id === id));
 
 export interface JudgedExchange {
   readonly exchange: Exchange;
@@ -59,15 +67,32 @@ async function judgeExchange(hosts: readonly JobHost[], exchange: Exchange): Pro
     return member !== undefined && isOld(member) && !member.isInterrupted && member.memberId === oldId;
   };
 
+  // Up to release 0.17.0, a plan had no IDs, and took the place of an earlier one, which may have replaced members.
+  const lists = hosts.map(({ machine }) => machine.data.members);
+  const isMixed = !exchange.oldIds && lists.some((one) => lists.some((other) => areOtherMembers(one, other)));
+
   const hasServed = states.some((each) => each?.state === "served");
   if (!hosts.some(isWaiting)) return { exchange, hasServed, phase: "finished" };
-  const phase = exchange.plan.anyMachine.members.every(isUntouched) ? "reversible" : "irreversible";
+  const phase = !isMixed && exchange.plan.anyMachine.members.every(isUntouched) ? "reversible" : "irreversible";
   return { exchange, hasServed, phase };
 }
 
 /** Returns whether it is the record of a restore that has not begun to stop anything. */
 export const isBuilding = (record: JobRecord | undefined): boolean =>
   record?.hosts !== undefined && !record.isBlocked && exchangesIn(record).length === 0;
+
+/** Returns whether another host of the job has no record any more, and has keys in a cluster that this host was never in. */
+function isLeftBehind({ machine, record }: JobHost, hosts: readonly JobHost[]): boolean {
+  if (!record) return false;
+  const exchanges = exchangesIn(record);
+  const names = record.hosts?.map(({ member }) => member) ?? exchanges.flatMap(({ plan }) => plan.anyMachine.members);
+  const { members } = machine.data;
+  const hasMovedOn = ({ data }: Machine): boolean =>
+    (data.revision ?? 0) > EMPTY_REVISION &&
+    (members.length > 0 ? areOtherMembers(members, data.members) : exchanges.length > 0);
+  const others = hosts.filter((each) => !each.record && namesOn(each.machine).some((name) => names.includes(name)));
+  return others.some((each) => hasMovedOn(each.machine));
+}
 
 /**
  * Returns undefined if no host has a record. It changes nothing.
@@ -88,7 +113,14 @@ export async function judgeJob(hosts: readonly JobHost[], unsent?: Exchange): Pr
   // A restore takes the place of a recovery once it blocks the hosts.
   const blocked = records.filter(({ isBlocked }) => isBlocked);
   const record = blocked.find(({ restore }) => restore) ?? blocked[0] ?? records.find(isBuilding) ?? records[0];
-  return record && { record, command: record.restore ? "restore" : "recover", phase, hosts, exchanges };
+  if (!record) return undefined;
+
+  const job = { record, command: record.restore ? "restore" : "recover", hosts } as const;
+  const isSuperseded =
+    blocked.length > 0 &&
+    !exchanges.some(({ hasServed }) => hasServed) &&
+    hosts.every((host) => !host.record?.isBlocked || isLeftBehind(host, hosts));
+  return isSuperseded ? { ...job, phase: "superseded", exchanges: [] } : { ...job, phase, exchanges };
 }
 
 export const readRecords = (machines: readonly Machine[]): Promise<JobHost[]> =>

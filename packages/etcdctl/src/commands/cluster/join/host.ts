@@ -27,7 +27,7 @@ import { liftBlocks } from "../job/blocks.ts";
 import { endAfterJoin } from "../job/end.ts";
 import { type JobRecord, readRecord, saveRecord } from "../job/record.ts";
 import { COPY, removeCopy, WORK } from "../job/snapshot-copy.ts";
-import { judgeJob } from "../job/state.ts";
+import { areOtherMembers, isUnfinished, judgeJob } from "../job/state.ts";
 
 type JoinOptions = HostOptions & { readonly replaces: boolean };
 
@@ -108,7 +108,10 @@ export class HostTarget implements JoinTarget {
   async obstacles({ peerUrls }: JoinPlan, peers: readonly MemberView[]): Promise<Obstacle[]> {
     const machine = this.#machine;
     const job = await judgeJob([{ machine, record: this.#record }]);
-    if (job?.command === "restore" && job.phase !== "finished") {
+    // A host that was lost during a restore may return to a cluster that has been restored without it.
+    const { members } = machine.data;
+    const isLeftBehind = this.#record?.isBlocked && (members.length === 0 || areOtherMembers(members, peers));
+    if (isUnfinished(job) && job.command === "restore" && !isLeftBehind) {
       const advice = sentence("`etcdctl cluster doctor` on all hosts says how to end it.");
       throw new HostError(`a restore is unfinished on ${machine.address}`, advice);
     }

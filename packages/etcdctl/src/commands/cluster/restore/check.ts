@@ -8,7 +8,7 @@ import { connectHosts, type HostOptions } from "../common/connect.ts";
 import { recordedFacts } from "../job/record.ts";
 import { UNCHANGED } from "../job/roll-back.ts";
 import { COPY, copyToAll, refuseOwnCopy, removeCopy } from "../job/snapshot-copy.ts";
-import { examineJob, type Job, runningHeldReport } from "../job/state.ts";
+import { examineJob, isUnfinished, type Job, runningHeldReport } from "../job/state.ts";
 import { requireAllHosts } from "./missing-hosts.ts";
 import { type Preview, type PreviewOptions, plannerAmong, preview, previewReport } from "./plan.ts";
 import { requireDirectories } from "./preflight.ts";
@@ -49,7 +49,7 @@ export async function check(session: Session, options: RestoreOptions, copies: A
   });
   await requireDirectories(machines);
   const job = await examineJob(machines);
-  session.stateOnFailure = job && job.phase !== "finished" ? earlier : UNCHANGED;
+  session.stateOnFailure = isUnfinished(job) ? earlier : UNCHANGED;
 
   const planner = plannerAmong(machines);
   copies.defer(() => removeCopies(session, machines));

@@ -75,7 +75,7 @@ it("an exchange changes nothing once the build is discarded", async () => {
   const { dir, step, files } = await stage();
   const before = files();
   await step(BUILD);
-  await step({ name: "discard", dataDir: dir });
+  await step({ name: "discard", dataDir: dir, walDir: "" });
   expect(await step({ name: "exchange" })).toMatchObject({ code: 1, err: expect.stringContaining("is gone") });
   expect(files()).toEqual(before);
 });
@@ -131,7 +131,7 @@ it("the state shows an exchange that was cut off between its renames, also after
   const { dir, step } = await stage();
   fs.mkdirSync(`${dir}/member.restoring/20260105T140312Z/member/snap`, { recursive: true });
   fs.renameSync(`${dir}/member`, `${dir}/member.replaced-20260105T140312Z`);
-  await step({ name: "discard", dataDir: dir });
+  await step({ name: "discard", dataDir: dir, walDir: "" });
   expect(await step({ name: "state" })).toMatchObject({ state: "old", isInterrupted: true });
 });
 
@@ -147,6 +147,6 @@ it("the calls before a restore unpack its snapshot once, and the next step relea
   const content = keptInput.contentOf(snapshot);
   expect([await call("check", "encryption", snapshot), fs.existsSync(content!.file)]).toEqual([0, true]);
   expect(keptInput.contentOf(snapshot)).toBe(content);
-  await call(STEP_ARGUMENT, JSON.stringify({ name: "discard", dataDir: dir }));
+  await call(STEP_ARGUMENT, JSON.stringify({ name: "discard", dataDir: dir, walDir: "" }));
   expect(keptInput.contentOf(snapshot)).toBeUndefined();
 });
