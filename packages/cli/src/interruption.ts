@@ -23,8 +23,12 @@ function endByHangup(): void {
   if (process.platform !== "win32") process.kill(process.pid, "SIGHUP");
 }
 
-/** Calls `stop` at the first signal. A second one ends the process. */
-export function onInterruption(err: Output, stop: (name: NodeJS.Signals) => void): Disposable {
+/** Calls `stop` at the first signal. A second one ends the process, after the text of `leftovers`. */
+export function onInterruption(
+  err: Output,
+  stop: (name: NodeJS.Signals) => void,
+  leftovers?: () => string,
+): Disposable {
   let first: { readonly name: NodeJS.Signals; readonly atMs: number } | undefined;
   const onSignal = (name: NodeJS.Signals): void => {
     if (!first) {
@@ -32,7 +36,9 @@ export function onInterruption(err: Output, stop: (name: NodeJS.Signals) => void
       stop(name);
       first = { name, atMs: performance.now() };
     } else if (performance.now() - first.atMs >= SAME_REQUEST_MS) {
-      err.write("Error: interrupted again before the clean-up had ended, so the outcome is unknown\n");
+      err.write(
+        `Error: interrupted again before the clean-up had ended, so the outcome is unknown\n${leftovers?.() ?? ""}`,
+      );
       process.exit(exitCodeAfter(first.name));
     }
   };

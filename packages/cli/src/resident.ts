@@ -24,8 +24,21 @@ export interface CallResult {
   readonly stderr: string;
 }
 
-/** The first line has the release. */
-export type ResidentReply = { readonly release: string } | ({ readonly id: number } & CallResult);
+/** A job that a login script has started shares the output, and can print into the middle of a long line. */
+interface NumberedResult extends CallResult {
+  readonly id: number;
+  /** The length of both texts. */
+  readonly length: number;
+}
+
+/** The first line has the release. `ended` follows each result, and is too short to be torn. */
+export type ResidentReply =
+  { readonly release: string } | NumberedResult | { readonly ended: number } | { readonly isWorking: true };
+
+const PROGRESS_MS = 2_000;
+
+export const isWhole = ({ stdout, stderr, length }: NumberedResult): boolean =>
+  stdout?.length + stderr?.length === length;
 
 /** Yields the whole lines, of any length. Unlike readline, it does not end one at U+2028, which JSON does not escape. */
 export async function* wholeLines(pieces: AsyncIterable<Uint8Array>): AsyncIterable<string> {
@@ -84,24 +97,34 @@ export async function runInProcess(io: Io, call: Call, run: (io: Io) => Promise<
 /**
  * Returns when the lines have ended, and the last call too, so that a job outlives its caller. It ignores empty lines.
  * If `answer` throws, the call has the code 255, as a program has that was killed.
+ * @param isWorking is asked every few seconds during calls, to tell the caller of their progress
  */
 export async function answerCalls(
   io: Pick<Io, "out" | "treatOutputAs">,
   lines: AsyncIterable<string>,
   answer: (call: Call) => Promise<CallResult>,
+  isWorking?: () => boolean,
 ): Promise<void> {
   // Otherwise, a closed pipe would end the process.
   io.treatOutputAs("report");
-  const send = (reply: ResidentReply): void => io.out.write(`${JSON.stringify(reply)}\n`);
+  // The first line break ends whatever another program has printed.
+  const send = (reply: ResidentReply): void => io.out.write(`\n${JSON.stringify(reply)}\n`);
   send({ release: OWN_VERSION });
 
   const running = new Set<Promise<void>>();
+  const reportProgress = (): void => {
+    if (running.size > 0 && isWorking?.()) send({ isWorking: true });
+  };
+  using _timer = setInterval(reportProgress, PROGRESS_MS).unref();
   for await (const line of lines) {
     if (line === "") continue;
     const { id, ...call }: Call & { id: number } = JSON.parse(line);
     const done: Promise<void> = answer(call)
       .catch((error: Error): CallResult => ({ code: 255, stdout: "", stderr: error.message }))
-      .then(({ code, stdout, stderr }) => send({ id, code, stdout, stderr }))
+      .then(({ code, stdout, stderr }) => {
+        send({ id, code, stdout, stderr, length: stdout.length + stderr.length });
+        send({ ended: id });
+      })
       .finally(() => running.delete(done));
     running.add(done);
   }

@@ -12,6 +12,8 @@ export interface ResidentTools {
   /** Returns undefined if both tools run and are of this release, and otherwise why not. */
   start(tools: ToolWords): Promise<Result | undefined>;
   stop(): void;
+  /** Also ends their session, without waiting for its calls. */
+  abandon(): void;
 }
 
 export interface Launcher {
@@ -19,15 +21,24 @@ export interface Launcher {
   readonly resident?: ResidentTools;
 }
 
+export interface LoginOptions {
+  /** Fails where it would have to ask for a password or about a host key, and waits less long for a connection. */
+  readonly isQuiet?: boolean;
+  /** Ends the login, as Ctrl-C does. */
+  readonly signal?: AbortSignal;
+}
+
 export interface Network extends AsyncDisposable {
   /** Runs programs on this machine. */
   readonly here: Launcher;
+  /** A login may be asking the operator something. */
+  readonly isAsking?: boolean;
   /**
    * Returns what runs programs there as root, and throws a HostError if the connection is lost. Logins may run at once,
    * and ask their questions in turn.
    * @throws LoginError
    */
-  logIn(address: string): Promise<Launcher>;
+  logIn(address: string, options?: LoginOptions): Promise<Launcher>;
   logOut(address: string): Promise<void>;
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
 }

@@ -15,7 +15,8 @@ import { HostError } from "./steps.ts";
 const ETCDUTL = `printf '{"release":"%s"}\\n' "$(cat "$0")"
 while read -r line; do
   case $line in '') continue ;; *crash*) echo gone >&2; exit 3 ;; esac
-  printf '%s,"code":0,"stderr":"","stdout":"%s"}\\n' "\${line%%,*}" "$(printf %s "\${line#*,}" | tr -d '"')"
+  out=$(printf %s "\${line#*,}" | tr -d '"')
+  printf '%s,"code":0,"stderr":"","stdout":"%s","length":%s}\\n' "\${line%%,*}" "$out" \${#out}
 done`;
 
 async function echoEtcdctl({ argv, env, out }: Io): Promise<number> {

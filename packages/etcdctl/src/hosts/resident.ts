@@ -1,7 +1,7 @@
 // Sends the programs of a host to its resident tools, so that each needs neither an SSH session nor a start of Node.
 // Streams keep a session of their own, and so does any program on a host where the tools do not run.
-import { type Call, OWN_VERSION } from "@etcd-ts/cli";
-import { Channel } from "./channel.ts";
+import { type Call, OWN_VERSION, sentence } from "@etcd-ts/cli";
+import { Channel, GARBLED } from "./channel.ts";
 import { type ExecuteOptions, type Result, textOf, unlessAborted } from "./execute.ts";
 import { afterPrefix, type Launcher, type ResidentTools, type ToolWords, WITH_VARIABLE } from "./network.ts";
 import { errorsOf, HostError } from "./steps.ts";
@@ -32,6 +32,8 @@ function toolCall(call: Call, tools: ToolWords): Call | undefined {
 
 interface Started extends ToolWords {
   readonly channel: Channel;
+  /** Ends the session of the channel. */
+  readonly abandonment: AbortController;
   /** The tools have run, so their failure is no longer the answer to whether the host has them. */
   hasRun: boolean;
 }
@@ -49,12 +51,23 @@ export class Resident implements ResidentTools {
 
   async start({ etcdctl, etcdutl }: ToolWords): Promise<Result | undefined> {
     if (this.#started?.etcdctl.join() !== etcdctl.join()) this.stop();
-    this.#started ??= { etcdctl, etcdutl, channel: new Channel(this.#launch, etcdctl, etcdutl), hasRun: false };
+    this.#started ??= this.#prepare({ etcdctl, etcdutl });
     const started = this.#started;
     const failure = await started.channel.start();
     if (!failure) started.hasRun = true;
     else if (!started.hasRun && this.#started === started) this.stop();
     return failure;
+  }
+
+  #prepare({ etcdctl, etcdutl }: ToolWords): Started {
+    const abandonment = new AbortController();
+    const launch: Launcher = (words, options) => this.#launch(words, { ...options, signal: abandonment.signal });
+    return { etcdctl, etcdutl, channel: new Channel(launch, etcdctl, etcdutl), abandonment, hasRun: false };
+  }
+
+  abandon(): void {
+    this.#started?.abandonment.abort();
+    this.stop();
   }
 
   stop(): void {
@@ -71,7 +84,11 @@ export class Resident implements ResidentTools {
 
   async #call(started: Started, plain: Call, options: ExecuteOptions): Promise<Result> {
     const call = toolCall(plain, started) ?? plain;
-    const outcome = await started.channel.call(call, options.signal);
+    const outcome = await started.channel.call(call, options);
+    if (outcome === GARBLED) {
+      const advice = sentence("A login script there may have started a job that prints. Redirect its output.");
+      throw new HostError(`other output has garbled a reply from ${this.#address}`, advice);
+    }
     if ("reply" in outcome) {
       const { code, stdout, stderr } = outcome.reply;
       if (code !== KILLED) return { code, stdout, stderr };

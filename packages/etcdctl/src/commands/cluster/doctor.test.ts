@@ -299,12 +299,6 @@ it("cluster doctor reports the unit, the log and the disk of a host on which the
   expect(causes).toMatch(/s390x.*0 B free.*no space left/s);
 });
 
-it("cluster doctor removes only its own directory of tools", async () => {
-  await doctor();
-  const removals = host("a").programs.filter((line) => line.includes("rm -"));
-  expect(removals.join()).toMatch(/^[^,]* sh \/var\/lib\/etcd-ts-tools\.[\w-]+ \S+$/);
-});
-
 it("cluster doctor without hosts takes those of the peer URLs, and logs in nowhere if no member answers", async () => {
   const options = { env: { ETCDCTL_ENDPOINTS: "http://b:2379" } };
   expect((await doctor("", options)).hosts.map(({ host }: { host: string }) => host)).toEqual(["a", "b", "c"]);

@@ -3,8 +3,14 @@ import { buffer, text } from "node:stream/consumers";
 import { pipeline } from "node:stream/promises";
 import { Readable } from "node:stream";
 import { COMPARE_ARGUMENT, type ComparisonAnswer } from "@etcd-ts/cli/operations";
-import type { ExecuteOptions, Input, Result } from "../../hosts/execute.ts";
-import { type Launcher, LoginError, type Network, UnreachableHostError } from "../../hosts/network.ts";
+import { type ExecuteOptions, type Input, type Result, unlessAborted } from "../../hosts/execute.ts";
+import {
+  type Launcher,
+  LoginError,
+  type LoginOptions,
+  type Network,
+  UnreachableHostError,
+} from "../../hosts/network.ts";
 import { HostError } from "../../hosts/steps.ts";
 import { etcdctl, type Outcome } from "../harness.ts";
 import { DATA_DIR, FakeHost, type History, recordOf } from "./host.ts";
@@ -212,10 +218,12 @@ export class FakeCluster implements Network {
     return result;
   };
 
-  async logIn(address: string): Promise<Launcher> {
+  async logIn(address: string, { isQuiet = false }: LoginOptions = {}): Promise<Launcher> {
     const host = this.hosts.get(address);
     if (!host || host.login === "unreachable") throw new UnreachableHostError(`cannot log in to ${address}`);
-    if (host.login === "denied") throw new LoginError(`cannot log in to ${address}`);
+    if (host.login === "denied" || (host.login === "asks" && isQuiet))
+      throw new LoginError(`cannot log in to ${address}`);
+    if (host.login === "hangs") return new Promise(() => {});
     return (words, options = {}) => this.#runOn(host, words, options);
   }
 
@@ -224,6 +232,7 @@ export class FakeCluster implements Network {
     const line = words.join(" ");
     host.programs.push(line);
     if (host.lost?.test(line)) throw new HostError(`the connection to ${host.address} is lost`);
+    if (host.hanging?.test(line)) return unlessAborted(new Promise(() => {}), options.signal);
     if (host.failing?.test(line)) return { code: 1, stdout: "", stderr: "it fails" };
     const read = () => buffer(Readable.from(options.input ?? []));
     const { sessions } = host;

@@ -48,7 +48,10 @@ export const recordOf = (name: string, id = name): MemberRecord => ({
 
 export class FakeHost {
   readonly address: string;
-  login: "works" | "unreachable" | "denied" = "works";
+  /** One that `asks` needs a password, and so fails if it must be quiet. */
+  login: "works" | "asks" | "hangs" | "unreachable" | "denied" = "works";
+  /** Programs whose command line matches never end. */
+  hanging: Pick<RegExp, "test"> | undefined;
   /** Programs whose command line matches exit with 1, or lose the connection. */
   failing: RegExp | undefined;
   lost: Pick<RegExp, "test"> | undefined;
