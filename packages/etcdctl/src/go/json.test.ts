@@ -15,3 +15,7 @@ test("encodeJson() produces the same text as Go's encoder", () => {
   };
   expect(encodeJson(value)).toBe('{"id":18446744073709551615,"bytes":"/wA=","list":[true,null,-1]}');
 });
+
+test("encodeJson() escapes the name of a field", () => {
+  expect(encodeJson({ 'a"\n<': 1 })).toBe('{"a\\"\\n\\u003c":1}');
+});

@@ -28,11 +28,14 @@ const isList = (value: Json): value is readonly Json[] => Array.isArray(value);
 const base64 = (bytes: Uint8Array): string =>
   Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("base64");
 
+/** Nearly all names need no escape, and a large reply has millions of them. */
+const encodeName = (name: string): string => (/\W/.test(name) ? encodeString(name) : `"${name}"`);
+
 function encodeObject(object: JsonObject): string {
   let out = "";
   for (const name in object) {
     const value = object[name];
-    if (value !== undefined) out += `${out === "" ? "" : ","}"${name}":${encodeJson(value)}`;
+    if (value !== undefined) out += `${out === "" ? "" : ","}${encodeName(name)}:${encodeJson(value)}`;
   }
   return `{${out}}`;
 }
