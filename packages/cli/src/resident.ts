@@ -115,7 +115,7 @@ export async function answerCalls(
   const reportProgress = (): void => {
     if (running.size > 0 && isWorking?.()) send({ isWorking: true });
   };
-  using _timer = setInterval(reportProgress, PROGRESS_MS).unref();
+  const timer = setInterval(reportProgress, PROGRESS_MS).unref();
   for await (const line of lines) {
     if (line === "") continue;
     const { id, ...call }: Call & { id: number } = JSON.parse(line);
@@ -129,4 +129,5 @@ export async function answerCalls(
     running.add(done);
   }
   await Promise.all(running);
+  clearInterval(timer);
 }

@@ -53,8 +53,11 @@ export class Programs {
     }
     return hasWorked;
   }
-}
 
-/** Returns whether this process waits for a file. Its other waits are for the network, and have their own timeouts. */
-export const isWaitingForFile = (): boolean =>
-  process.getActiveResourcesInfo().some((kind) => kind.startsWith("FSReq"));
+  /** Returns whether this process waits for a file or for another program. Its waits for the network have timeouts. */
+  mayHangElsewhere(): boolean {
+    const kinds = process.getActiveResourcesInfo();
+    const hasOtherProgram = kinds.filter((kind) => kind === "ProcessWrap").length > this.#usages.size;
+    return hasOtherProgram || kinds.some((kind) => kind.startsWith("FSReq"));
+  }
+}

@@ -4,7 +4,7 @@ import { answerCalls, type Call, ERROR, type Io, runInProcess, SUCCESS, wholeLin
 import { EtcdutlChannel } from "../hosts/channel.ts";
 import { execute, type Result } from "../hosts/execute.ts";
 import { type Launcher, shell } from "../hosts/network.ts";
-import { isWaitingForFile, Programs } from "./progress.ts";
+import { Programs } from "./progress.ts";
 
 /** sshd may take hours to notice a lost connection. The caller sends a heartbeat every few seconds. */
 const SILENCE_MS = 120_000;
@@ -46,7 +46,7 @@ export async function runResident(io: Io, runCli: (io: Io) => Promise<number>): 
     ownCalls++;
     return runInProcess(io, call, runCli).finally(() => ownCalls--);
   };
-  const isWorking = (): boolean => programs.haveWorked() || (ownCalls > 0 && !isWaitingForFile());
+  const isWorking = (): boolean => programs.haveWorked() || (ownCalls > 0 && !programs.mayHangElsewhere());
   await answerCalls(io, wholeLines(untilSilent(io.input.pieces())), answer, isWorking);
   etcdutl.end();
   return SUCCESS;

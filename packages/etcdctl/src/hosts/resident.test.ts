@@ -31,6 +31,8 @@ async function startHost() {
   const tools = { etcdctl: ["ctl"], etcdutl: ["env", "ONLY_FOR_TOOLS=1", "sh", "-c", ETCDUTL, releaseFile] };
   const sessions: string[] = [];
   const ends: Promise<number>[] = [];
+  /** Changes what the tools print. */
+  const noise = { mix: (text: string): string => text };
   let loss = Promise.withResolvers<never>();
 
   const ssh: Launcher = async ([program = "", ...argv], options = {}) => {
@@ -41,7 +43,7 @@ async function startHost() {
       argv,
       env: { PATH: process.env["PATH"], ONLY_FOR_TOOLS: "1", GIVEN: "given" },
       input: { pieces: () => options.input },
-      out: { write: (text: string) => options.output?.writable && options.output.write(text) },
+      out: { write: (text: string) => options.output?.writable && options.output.write(noise.mix(text)) },
       err: { write: (text: string) => (stderr += text) },
       treatOutputAs() {},
     };
@@ -59,7 +61,7 @@ async function startHost() {
   });
   expect(await host.startTools(tools)).toBeUndefined();
   const lose = (): void => loss.reject(new HostError("the connection is lost"));
-  return { host, tools, sessions, ends, lose, interruption, releaseFile, folder: folder.path };
+  return { host, resident, noise, tools, sessions, ends, lose, interruption, releaseFile, folder: folder.path };
 }
 
 describe.runIf(process.platform === "linux")("the resident tools", () => {
@@ -123,6 +125,40 @@ describe.runIf(process.platform === "linux")("the resident tools", () => {
     interruption.abort("SIGINT");
     await expect(job).rejects.toBe("SIGINT");
     expect(await host.uninterrupted.succeeds(["true"])).toBe(true);
+  });
+
+  it("reply beside a job that prints without a line break, and fail a call whose reply it has torn", async () => {
+    const { host, noise } = await startHost();
+    noise.mix = (text) => `{}\nwelcome${text}`;
+    expect((await host.run(["echo", "whole"])).stdout).toBe("whole\n");
+    for (const printed of ["welcome", "welcome\n"]) {
+      noise.mix = (text) => text.replace("who", `who${printed}`);
+      await expect(host.run(["echo", "whole"])).rejects.toThrow("other output has garbled a reply from a");
+    }
+  });
+
+  it("report the progress of a program that reads, and none while it hangs", async () => {
+    vi.useFakeTimers({ toFake: ["setInterval"] });
+    onTestFinished(() => void vi.useRealTimers());
+    const { host, resident, folder } = await startHost();
+    await host.must(["mkfifo", `${folder}/data`], "");
+    const onProgress = vi.fn();
+    const job = resident.launch(["cksum", `${folder}/data`], { onProgress });
+    const hasProgress = async (): Promise<boolean> => {
+      onProgress.mockClear();
+      vi.advanceTimersByTime(2_000);
+      // Its reply follows any report.
+      await host.run(["true"]);
+      return onProgress.mock.calls.length > 0;
+    };
+
+    const data = await fs.promises.open(`${folder}/data`, "w");
+    await hasProgress();
+    expect(await hasProgress()).toBe(false);
+    await data.writeFile(Buffer.alloc(2 ** 21));
+    expect(await hasProgress()).toBe(true);
+    await data.close();
+    expect((await job).code).toBe(0);
   });
 
   it("end when their caller has fallen silent", async () => {

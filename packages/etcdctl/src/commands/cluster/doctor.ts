@@ -5,10 +5,12 @@ import { examine, warningsAbout } from "../../hosts/examine.ts";
 import { freeBytesOn } from "../../hosts/free-space.ts";
 import { kubeadmRunner } from "../../hosts/kubeadm.ts";
 import { type Machine, requireUnit } from "../../hosts/machine.ts";
-import type { Outcome, Reached, Session, Unreached } from "../../hosts/session.ts";
+import type { Host } from "../../hosts/network.ts";
+import type { Logins, Outcome, Reached, Session, Unreached } from "../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../hosts/steps.ts";
 import { showUnit } from "../../hosts/systemd.ts";
 import { systemdRunner } from "../../hosts/systemd-runner.ts";
+import type { Tools } from "../../hosts/tools.ts";
 import type { HostOptions } from "./common/connect.ts";
 import { lackOfRoom, RESTART_OTHERS } from "./common/data-copy.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
@@ -42,8 +44,21 @@ async function withoutTools({ operand, host }: Reached, unitName: string | undef
   };
 }
 
-async function examineHost(session: Session, { operand, host }: Reached, unit: string | undefined): Promise<Machine> {
-  const [tools] = await session.provideTools([host]);
+/** What a repeated examination keeps, so that it neither uploads the tools nor asks for a password again. */
+interface Kept {
+  readonly tools: Map<Host, Promise<Tools[]>>;
+  access?: ClusterAccess;
+  /** The hosts on whose answers the last examination rests. */
+  examined: readonly Machine[];
+}
+
+async function examineHost(
+  session: Session,
+  { operand, host }: Reached,
+  unit: string | undefined,
+  kept: Kept,
+): Promise<Machine> {
+  const [tools] = await kept.tools.getOrInsertComputed(host, () => session.provideTools([host]));
   const machine = await examine(operand, { host, tools: tools! }, unit);
   if (machine.dataDir === "" && machine.runner.unit.isLoaded) requireUnit(machine);
   return machine;
@@ -114,28 +129,29 @@ function stepFor(diagnosis: Diagnosis, causes: readonly Cause[], context: StepCo
 
 async function examineHosts(
   session: Session,
-  { reached, unreached }: { readonly reached: readonly Reached[]; readonly unreached: readonly Unreached[] },
+  { reached, unreached }: Logins,
   unit: string | undefined,
-  earlier?: ClusterAccess,
+  kept: Kept,
 ): Promise<{ access: ClusterAccess; outage: Outage; failed: (Reached & Unreached)[] }> {
-  const examined = await onAll(reached, (each) => orHostError(examineHost(session, each, unit)));
+  const examined = await onAll(reached, (each) => orHostError(examineHost(session, each, unit, kept)));
   const machines = examined.flatMap((each) => (each instanceof HostError ? [] : each));
   const failed = reached.flatMap((each, i) =>
     examined[i] instanceof HostError ? { ...each, error: examined[i] } : [],
   );
 
-  const access = earlier?.for(machines) ?? (await ClusterAccess.open(session, machines));
+  const access = kept.access?.for(machines) ?? (await ClusterAccess.open(session, machines));
+  kept.access = access;
+  kept.examined = machines;
   const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
   return { access, outage, failed };
 }
 
-export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {
+async function diagnoseOnce(session: Session, logins: Logins, options: HostOptions, kept: Kept): Promise<Outcome> {
   const { operands, unit, invocation } = options;
-  const logins = await session.logIn(operands);
   const { unreached } = logins;
-  const first = await examineHosts(session, logins, unit);
+  const first = await examineHosts(session, logins, unit, kept);
   const { access, outage, failed } = (await hasAnyStarted(first.outage))
-    ? await examineHosts(session, logins, unit, first.access)
+    ? await examineHosts(session, logins, unit, kept)
     : first;
   const diagnosis = diagnose(outage);
   if (["alarm", "remove", "new address"].includes(diagnosis.kind)) await access.chooseRoute();
@@ -157,7 +173,9 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
     const found = await orHostError(withoutTools(without, unit));
     const { row, causes }: Finding =
       found instanceof HostError ? { row: { host: address, state: "unknown" }, causes: [] } : found;
-    return { row, causes: [causeOf(address, error), ...causes] };
+    // The other hosts need not wait for one that hangs, any more than for one that is unreachable.
+    const cause = causeOf(address, error);
+    return { row, causes: [session.stallOf(without.host) ? { ...cause, needs: undefined } : cause, ...causes] };
   };
   const findings = await onAll(operands, findingOf);
   const rows = findings.map(({ row }) => row);
@@ -213,4 +231,17 @@ export async function diagnoseCluster(session: Session, options: HostOptions): P
       },
     },
   };
+}
+
+/** A host that stalls after its first answers leaves gaps in any later step, so the diagnosis begins again without it. */
+export async function diagnoseCluster(session: Session, options: HostOptions): Promise<Outcome> {
+  const logins = await session.logIn(options.operands);
+  const kept: Kept = { tools: new Map(), examined: [] };
+  for (;;) {
+    kept.examined = [];
+    const outcome = await orHostError(diagnoseOnce(session, logins, options, kept));
+    if (kept.examined.some(({ host }) => session.stallOf(host))) continue;
+    if (outcome instanceof HostError) throw outcome;
+    return outcome;
+  }
 }
