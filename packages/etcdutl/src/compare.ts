@@ -2,14 +2,16 @@
 import fs from "node:fs";
 import { text } from "node:stream/consumers";
 import { ERROR, SUCCESS } from "@etcd-ts/cli";
-import { COMPARE_ARGUMENT, type ComparedCopy, type ComparisonAnswer } from "@etcd-ts/cli/operations";
+import { COMPARE_ARGUMENT, type ComparedCopy, type ComparisonAnswer, ENTRIES_ARGUMENT } from "@etcd-ts/cli/operations";
 import {
   compareTraces,
   DataDirLockedError,
+  entriesToRead,
   KEPT_PREFIX,
   NoDatabaseError,
   OfflineError,
   offlineErrorText,
+  readEntries,
   type TracedCopy,
   traceOfRunning,
   traceOfStopped,
@@ -53,6 +55,11 @@ const copyJson = (copy: TracedCopy): ComparedCopy => ({
 });
 
 export function compare(traces: readonly string[], earlierCommits: readonly number[]): ComparisonAnswer {
+  const unread = entriesToRead(traces).flatMap((request, at) =>
+    request ? { at, request: JSON.stringify(request) } : [],
+  );
+  if (unread.length > 0) return { clusters: [], unread };
+
   const clusters = compareTraces(traces, earlierCommits).map(({ clusterId, copies, source, base }) => ({
     id: clusterId === undefined ? undefined : hex(clusterId),
     source: source.at,
@@ -68,7 +75,8 @@ export async function answerComparison(io: ToolIo): Promise<number> {
   const [argument, ...words] = io.argv;
   const [dataDir = "", walDir = "", ...revisions] = words;
   try {
-    if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir, revisions.map(Number)));
+    if (argument === ENTRIES_ARGUMENT) io.out.write(await readEntries(JSON.parse(words[0] ?? "")));
+    else if (argument !== COMPARE_ARGUMENT) io.out.write(await trace(dataDir, walDir, revisions.map(Number)));
     else io.out.write(JSON.stringify(compare((await text(io.input.pieces())).split("\n"), words.map(Number))));
     return SUCCESS;
   } catch (error) {

@@ -28,6 +28,7 @@ import {
 } from "@etcd-ts/cli";
 import {
   COMPARE_ARGUMENT,
+  ENTRIES_ARGUMENT,
   JOIN_ARGUMENT,
   TRACE_ARGUMENT,
   LINEAGE_ARGUMENT,
@@ -65,7 +66,7 @@ export async function runCli(io: ToolIo): Promise<number> {
     const ownIo = { ...io, isOwnCommandLine: true };
     return await (await import("./join.ts")).writeJoinedMember({ io: ownIo, logger: consoleLogger(ownIo) }, io.argv[1]);
   }
-  if (io.argv[0] === TRACE_ARGUMENT || io.argv[0] === COMPARE_ARGUMENT)
+  if (io.argv[0] === TRACE_ARGUMENT || io.argv[0] === ENTRIES_ARGUMENT || io.argv[0] === COMPARE_ARGUMENT)
     return await (await import("./compare.ts")).answerComparison(io);
   if (io.argv[0] === RECEIVE_ARGUMENT || io.argv[0] === SHA256_ARGUMENT)
     return await (await import("./snapshot-copy.ts")).answerAboutCopy(io);

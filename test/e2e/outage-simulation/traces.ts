@@ -2,7 +2,8 @@
 import { crc32 } from "node:zlib";
 import type { MemberAnswer } from "@etcd-ts/cli/operations";
 import { memberJson } from "../../../packages/etcdutl/src/commands/check-member.ts";
-import { traceText } from "../../../packages/server/src/storage/offline/traces.ts";
+import type { ComparedLog } from "../../../packages/server/src/storage/offline/histories.ts";
+import { entriesText, traceText } from "../../../packages/server/src/storage/offline/traces.ts";
 import type { Verified } from "../../../packages/server/src/storage/offline/verify/index.ts";
 import { type Disk, lastIndexOf, lastTermOf, provenIndexOf, replayed, writeOf } from "./member.ts";
 
@@ -33,24 +34,25 @@ export function traceOf(disk: Disk, isRunning: boolean, isAuthEnabled: boolean):
   const entryAt = (index: number) => entries[index - (entries[0]?.index ?? 0)];
   const hasUnappliedWrites = entries.some((entry) => entry.index > db.index && writeOf(entry) !== undefined);
   const rows = isDamaged ? [] : db.rows.filter(({ revision }) => revision > db.compacted);
-  return traceText({
+  const log: ComparedLog = {
+    firstIndex: entries[0]?.index,
+    commit,
+    lastIndex: entries.at(-1)?.index ?? 0,
+    isFromEmpty,
+    termOf: (index) => entryAt(index)?.term,
+    signatureOf(index) {
+      const entry = entryAt(index);
+      return !entry || entry.term === 1 ? entry?.term : crc32(entry.data ?? "", entry.term);
+    },
+    [Symbol.dispose]() {},
+  };
+  const trace = traceText({
     dataDir: "",
     walDir: "",
     verified: verified as Verified,
     members,
     removed: new Set(removed),
-    log: {
-      indexes: entries.map(({ index }) => index),
-      commit,
-      lastIndex: entries.at(-1)?.index ?? 0,
-      isFromEmpty,
-      termOf: (index) => entryAt(index)?.term,
-      signatureOf(index) {
-        const entry = entryAt(index);
-        return !entry || entry.term === 1 ? entry?.term : crc32(entry.data ?? "", entry.term);
-      },
-      [Symbol.dispose]() {},
-    },
+    log,
     logAfter: isDamaged && !isFromEmpty ? (entries[0]?.index ?? Number.MAX_SAFE_INTEGER) - 1 : undefined,
     revision: isDamaged ? undefined : db.revision,
     provenIndex: provenIndexOf(disk),
@@ -60,4 +62,12 @@ export function traceOf(disk: Disk, isRunning: boolean, isAuthEnabled: boolean):
     alarms: db.accused === undefined ? [] : [{ alarm: "CORRUPT", memberId: db.accused }],
     isAuthEnabled: isAuthEnabled && !isDamaged,
   });
+  // It has all entries, so no second read is needed.
+  return (
+    trace +
+    entriesText(
+      log,
+      entries.map(({ index }) => index),
+    )
+  );
 }

@@ -167,6 +167,8 @@ export interface DefragAnswer {
  * the comparison, or nothing.
  */
 export const TRACE_ARGUMENT = "__trace";
+/** With this argument and a request of {@link ComparisonAnswer.unread}, etcdutl prints what to append to that line. */
+export const ENTRIES_ARGUMENT = "__entries";
 /**
  * With this argument, etcdutl reads such lines, and prints a {@link ComparisonAnswer}. For each line, a further argument has
  * the commit index that its member had reported before any directory was read, or `Infinity` if it had no leader.
@@ -205,6 +207,8 @@ export interface ComparedCluster {
 
 export interface ComparisonAnswer {
   readonly clusters: readonly ComparedCluster[];
+  /** Set in the place of any cluster if lines lack WAL entries that are compared: their positions, and what to ask their hosts. */
+  readonly unread?: readonly { readonly at: number; readonly request: string }[];
 }
 
 /** `salvage` */

@@ -13,6 +13,7 @@ export { EndingHash } from "./ending-hash.ts";
 export { lastCopyAdvice } from "./last-copy.ts";
 export {
   COMPARE_ARGUMENT,
+  ENTRIES_ARGUMENT,
   type ComparedCluster,
   type ComparedCopy,
   type ComparisonAnswer,

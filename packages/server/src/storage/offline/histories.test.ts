@@ -37,7 +37,7 @@ function compare(directories: readonly Directory[]) {
       members,
       removed: new Set(),
       log: {
-        indexes: entries.map((_, i) => first + i),
+        firstIndex: first,
         commit,
         lastIndex,
         isFromEmpty: first === 1 && termOf(lastIndex) !== 1,

@@ -16,7 +16,7 @@ const COMPARED_ENTRIES = 64;
 /** What a comparison needs of a log. */
 export interface ComparedLog
   extends Disposable,
-    Pick<LogRemains, "indexes" | "commit" | "lastIndex" | "termOf" | "isFromEmpty"> {
+    Pick<LogRemains, "firstIndex" | "commit" | "lastIndex" | "termOf" | "isFromEmpty"> {
   /** Returns a checksum of an entry; undefined if the log lacks it, or a snapshot has replaced its result. */
   signatureOf(index: number): number | undefined;
 }
@@ -58,7 +58,7 @@ const isInEffect = (log: LogRemains, index: number): boolean =>
   log.isUnbroken(index - 1, log.problems.length > 0 ? index : Math.max(index, log.commit));
 
 export const comparedLog = (log: LogRemains): ComparedLog => ({
-  indexes: log.indexes,
+  firstIndex: log.firstIndex,
   commit: log.commit,
   lastIndex: log.lastIndex,
   isFromEmpty: log.isFromEmpty,
@@ -81,9 +81,24 @@ function hasSameEntry(a: Trace, b: Trace, index: number): boolean | undefined {
 /** Returns the last entry that is known to be committed. The database often shows a later one than the log does. */
 const lastCommitted = ({ log, provenIndex }: Trace): number => Math.min(provenIndex, log?.lastIndex ?? 0);
 
+/** A comparison reads only the entries near the marks of the compared directories. */
+export const marksOf = (trace: Trace): number[] =>
+  trace.log
+    ? [trace.log.firstIndex ?? 1, lastCommitted(trace), trace.log.lastIndex, trace.verified.lastIndex]
+    : [trace.verified.lastIndex];
+
+/** Returns the indexes near the marks at which a log may have entries. */
+export function indexesNear(marks: readonly number[], { firstIndex = 1, lastIndex }: ComparedLog): number[] {
+  const near = (mark: number): number[] => {
+    const first = Math.max(firstIndex, mark - COMPARED_ENTRIES);
+    return Array.from({ length: Math.min(lastIndex, mark + COMPARED_ENTRIES) - first + 1 }, (_, i) => first + i);
+  };
+  return [...new Set(marks.flatMap(near))];
+}
+
 function haveOtherEntries(a: Trace, b: Trace): boolean {
   if (!a.log || !b.log) return false;
-  const first = Math.max(a.log.indexes[0] ?? 1, b.log.indexes[0] ?? 1);
+  const first = Math.max(a.log.firstIndex ?? 1, b.log.firstIndex ?? 1);
   const last = Math.min(lastCommitted(a), lastCommitted(b));
   for (let i = 0; i < COMPARED_ENTRIES && first + i <= last; i++) {
     if (hasSameEntry(a, b, first + i) === false || hasSameEntry(a, b, last - i) === false) return true;

@@ -1,4 +1,5 @@
 // Carries what `inspect` compares to another machine, so that the directories themselves can stay on their hosts.
+// A trace has only the entries near its own marks. A second read adds those near the marks of the other traces.
 import { jobOf } from "../convert/job.ts";
 import type { MemberDirs } from "../convert/member-dir.ts";
 import { currentRevision, kindOfFile, openStore } from "../convert/store.ts";
@@ -6,6 +7,7 @@ import { pathsToRead } from "../data-dir/data-dir.ts";
 import { readConsistentIndex } from "../schema/meta.ts";
 import { accessOf, alarmsOf, type StoredAlarm } from "./access-facts.ts";
 import { readFact } from "./count-keys.ts";
+import { type ComparedLog, comparedLog, indexesNear, marksOf } from "./histories.ts";
 import { type Copy, compareClusters, type Found, foundIn, readFound } from "./inspect.ts";
 import { databaseIn } from "./nearby-members.ts";
 import { intactBaseOf, newestCopy } from "./newest-copy.ts";
@@ -34,6 +36,23 @@ export interface TracedCluster {
   readonly base: TracedCopy | undefined;
 }
 
+export interface EntriesRequest extends MemberDirs {
+  readonly database: string;
+  readonly marks: readonly number[];
+}
+
+/** Null stands for undefined. */
+type TracedEntry = readonly [index: number, term: number | null, signature: number | null];
+
+interface ParsedTrace extends Found, StoredSettings {
+  readonly entries: ReadonlyMap<number, TracedEntry>;
+  /** The result of {@link readEntries} has been appended. */
+  readonly isCompleted: boolean;
+}
+
+/** Comes before each list of entries. JSON escapes it. */
+const SEPARATOR = "\t";
+
 /** JSON has none of these types. */
 function toText(_: string, value: unknown): unknown {
   if (typeof value === "bigint") return { bigint: String(value) };
@@ -47,19 +66,24 @@ function fromText(_: string, value: { bigint?: string; set?: unknown[]; map?: [u
   return value?.map && !Array.isArray(value) ? new Map(value.map) : value;
 }
 
-/** Returns one line of JSON. */
-export function traceText({ log, ...found }: Found & StoredSettings): string {
-  const signatures = log?.indexes.map((index) => log.signatureOf(index));
-  const terms = log?.indexes.map((index) => log.termOf(index));
-  return JSON.stringify({ ...found, log: log && { ...log, signatures, terms } }, toText);
+export function entriesText(log: ComparedLog, marks: readonly number[]): string {
+  const entries = indexesNear(marks, log).map((index) => [index, log.termOf(index), log.signatureOf(index)]);
+  return SEPARATOR + JSON.stringify(entries);
 }
 
-function parseTrace(text: string): Found & StoredSettings {
-  const { log, ...found } = JSON.parse(text, fromText);
-  const positions = new Map<number, number>(log?.indexes.map((index: number, at: number) => [index, at]));
-  const lookUp = (values: readonly (number | null)[]) => (index: number) =>
-    values[positions.get(index) ?? -1] ?? undefined;
-  return { ...found, log: log && { ...log, signatureOf: lookUp(log.signatures), termOf: lookUp(log.terms) } };
+/** Returns one line. */
+export const traceText = (found: Found & StoredSettings): string =>
+  JSON.stringify(found, toText) + (found.log ? entriesText(found.log, marksOf(found)) : "");
+
+function parseTrace(text: string): ParsedTrace {
+  const [facts = "", own = "[]", added] = text.split(SEPARATOR);
+  const { log, ...found } = JSON.parse(facts, fromText);
+  // The first read decides, because the other facts are of its time.
+  const all: TracedEntry[] = [...JSON.parse(added ?? "[]"), ...JSON.parse(own)];
+  const entries = new Map(all.filter(([index]) => index <= log.lastIndex).map((entry) => [entry[0], entry]));
+  const termOf = (index: number): number | undefined => entries.get(index)?.[1] ?? undefined;
+  const signatureOf = (index: number): number | undefined => entries.get(index)?.[2] ?? undefined;
+  return { ...found, log: log && { ...log, termOf, signatureOf }, entries, isCompleted: added !== undefined };
 }
 
 function traceOf(found: Found, revisions: readonly number[]): string {
@@ -107,7 +131,27 @@ export async function traceOfRunning(dir: MemberDirs, revisions: readonly number
 }
 
 /**
+ * Returns what to pass to {@link readEntries} for each trace; undefined if it has all entries that are compared. Which
+ * those are depends on where the other logs begin and end.
+ */
+export function entriesToRead(traces: readonly string[]): (EntriesRequest | undefined)[] {
+  const all = traces.map(parseTrace);
+  const marks = [...new Set(all.flatMap(marksOf))];
+  return all.map(({ dataDir, walDir, verified, log, entries, isCompleted }) => {
+    const isLacking = !isCompleted && log && indexesNear(marks, log).some((index) => !entries.has(index));
+    return isLacking ? { dataDir, walDir, database: verified.database, marks } : undefined;
+  });
+}
+
+/** Returns the text to append to a trace. A running member may have purged entries since, which then prove nothing. */
+export async function readEntries({ dataDir, walDir, database, marks }: EntriesRequest): Promise<string> {
+  using log = comparedLog(await readLogOf({ walDir: pathsToRead(dataDir, walDir).walDir, database }, jobOf({})));
+  return entriesText(log, marks);
+}
+
+/**
  * Directories that have never had data are in none of the clusters.
+ * @param traces with what {@link entriesToRead} asks for
  * @param earlierCommits the commit index of each member before the first trace began; Infinity unless it takes writes
  */
 export function compareTraces(traces: readonly string[], earlierCommits: readonly number[]): TracedCluster[] {

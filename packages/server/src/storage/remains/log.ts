@@ -1,21 +1,20 @@
 /**
- * Reads what is left of a log: every entry that can be decoded, also after damage. Only the places of the entries are
- * kept in memory.
+ * Reads what is left of a log: every entry that can be decoded, also after damage. The entries stay on the disk.
  */
 import fs from "node:fs";
 import path from "node:path";
 import { countUpTo } from "../../lib/sort.ts";
 import { Metadata } from "../../pb/etcdserverpb.ts";
 import { Entry, HardState } from "../../pb/raftpb.ts";
-import { Record, Snapshot } from "../../pb/walpb.ts";
+import { type Record, Snapshot } from "../../pb/walpb.ts";
 import type { Job } from "../convert/job.ts";
 import { hasCode, systemFiles } from "../file-system.ts";
 import { fitsItsType } from "../wal/record-fields.ts";
-import { readFully } from "../pages/page-file.ts";
 import { parseSegmentName, type SegmentName } from "../wal/names.ts";
 import { RecordReader } from "../wal/reader.ts";
-import { FRAME_HEADER_BYTES, RecordType } from "../wal/record-buffer.ts";
+import { RecordType } from "../wal/record-buffer.ts";
 import { FULL_LAST_SEGMENT, SEGMENT_BYTES, WalError } from "../wal/types.ts";
+import { EntryPlaces, type Place } from "./entry-places.ts";
 import type { SegmentFacts } from "./log-parts.ts";
 
 const PROBLEMS_MAX = 5;
@@ -60,8 +59,8 @@ export async function findCutSegments(dir: string, job: Job, known?: LogRemains)
     const isOfOtherMember = copy.memberId !== undefined && copy.memberId !== (log.memberId ?? copy.memberId);
     if (isOfOtherMember) continue;
     const isCut = (index: number): boolean =>
-      index <= copy.commit && index >= (log.indexes[0] ?? 0) && copy.termOf(index) !== log.termOf(index);
-    const first = copy.indexes.find(isCut);
+      index <= copy.commit && index >= (log.firstIndex ?? 0) && copy.termOf(index) !== log.termOf(index);
+    const first = copy.indexes().find(isCut);
     if (first !== undefined) cut.push({ file, wasSynced: first <= copy.commitBeforeLastEntry });
   }
   return cut;
@@ -69,8 +68,6 @@ export async function findCutSegments(dir: string, job: Job, known?: LogRemains)
 
 export class LogRemains implements Disposable {
   readonly problems: string[] = [];
-  /** The indexes of the entries, ascending. */
-  readonly indexes: number[] = [];
   readonly files: SegmentFacts[] = [];
   /** The terms of the raft snapshots that the log records, by their index. */
   readonly snapshots = new Map<number, number>();
@@ -85,10 +82,7 @@ export class LogRemains implements Disposable {
   isFromEmpty = false;
   /** Whether the log has the record with which a restore begins it. */
   isRestored = false;
-  readonly #terms: number[] = [];
-  readonly #segments: number[] = [];
-  readonly #offsets: number[] = [];
-  readonly #lengths: number[] = [];
+  readonly #places = new EntryPlaces();
   readonly #descriptors: number[] = [];
   /** Indexes of the entries that directly follow damage, which has taken the start of their CRC with it. */
   #unverified: number[] = [];
@@ -113,7 +107,7 @@ export class LogRemains implements Disposable {
         log.problems.push(`${files.at(-1)}: ${FULL_LAST_SEGMENT}`);
         log.lostAtEnd = "any";
       }
-      log.isFromEmpty = log.indexes[0] === 1 && !log.isRestored && !log.#mayBeRestored;
+      log.isFromEmpty = log.firstIndex === 1 && !log.isRestored && !log.#mayBeRestored;
       return log;
     } catch (error) {
       log[Symbol.dispose]();
@@ -121,13 +115,32 @@ export class LogRemains implements Disposable {
     }
   }
 
-  get lastIndex(): number {
-    return this.indexes.at(-1) ?? 0;
+  /** The number of entries. */
+  get count(): number {
+    return this.#places.count;
   }
 
-  /** Returns the number of entries up to an index, which is the position in {@link indexes} of the next one. */
+  get firstIndex(): number | undefined {
+    return this.#places.firstIndex;
+  }
+
+  get lastIndex(): number {
+    return this.#places.lastIndex;
+  }
+
+  /** Returns the number of entries up to an index, which is the position of the next one. */
   countUpTo(index: number): number {
-    return countUpTo(this.indexes, index);
+    return this.#places.countUpTo(index);
+  }
+
+  /** Returns undefined if the position is beyond the entries. */
+  indexAt(at: number): number | undefined {
+    return at >= 0 && at < this.count ? this.#places.indexAt(at) : undefined;
+  }
+
+  /** Yields them in ascending order. */
+  *indexes(): Generator<number> {
+    for (let at = 0; at < this.count; at++) yield this.#places.indexAt(at);
   }
 
   /** Returns whether the log has each entry after `after` and up to `last`, with a verified CRC. */
@@ -139,32 +152,22 @@ export class LogRemains implements Disposable {
 
   /** Size of the entries, for progress. */
   get bytes(): number {
-    this.#bytes ??= this.#lengths.reduce((sum, length) => sum + length, 0);
+    this.#bytes ??= this.#places.bytes;
     return this.#bytes;
   }
 
   /** Estimates the size of the entries before a position, for progress. */
   bytesUpTo(at: number): number {
-    return Math.round((this.bytes * at) / this.indexes.length);
+    return Math.round((this.bytes * at) / this.count);
   }
 
   termOf(index: number): number | undefined {
-    const at = this.countUpTo(index) - 1;
-    return this.indexes[at] === index ? this.#terms[at] : undefined;
+    return this.#places.termOf(index);
   }
 
-  /** Reads the entry at a position of {@link indexes}. */
+  /** Reads the entry at a position. */
   entryAt(at: number): Entry {
-    const frame = Buffer.allocUnsafe(this.#lengths[at] as number);
-    readFully(
-      this.#descriptors[this.#segments[at] as number] as number,
-      frame,
-      0,
-      frame.length,
-      this.#offsets[at] as number,
-    );
-    const record = Record.decode(frame.subarray(FRAME_HEADER_BYTES, FRAME_HEADER_BYTES + frame.readUInt32LE(0)));
-    return Entry.decode(record.data ?? new Uint8Array(0));
+    return this.#places.entryAt(at);
   }
 
   /** Returns the size of the segment. */
@@ -186,7 +189,7 @@ export class LogRemains implements Disposable {
         this.#damagedBytes += Math.max(1, to - from);
         this.lostAtEnd = this.lostAtEnd === "none" ? count : "any";
         // A restore marks the log with a snapshot record, before the first entry of an elected leader.
-        if ((this.#terms.at(-1) ?? 0) < 2) this.#mayBeRestored = true;
+        if (this.#places.lastTerm < 2) this.#mayBeRestored = true;
       };
       for (let verifiedBytes = 0; ;) {
         const { offset: at, crc } = reader;
@@ -234,11 +237,12 @@ export class LogRemains implements Disposable {
     const data = record.data ?? new Uint8Array(0);
     if (!fitsItsType(record) || (!isVerified && record.type !== RecordType.entry)) return false;
     const facts = this.files.at(-1) as SegmentFacts;
+    const place = { descriptor: this.#descriptors.at(-1) as number, from, to };
     try {
       if (record.type === RecordType.entry) {
         const entry = Entry.decode(data);
         if (isVerified) facts.lastIndex = entry.index;
-        return this.#addEntry(entry, from, to, isVerified);
+        return this.#addEntry(entry, place, isVerified);
       }
       if (record.type === RecordType.metadata) this.memberId = Metadata.decode(data).nodeId;
       else if (record.type === RecordType.state) {
@@ -253,14 +257,16 @@ export class LogRemains implements Disposable {
         if (index > 0 && this.termOf(index) !== term) this.#dropAfter(Math.max(this.commit, isReplaced ? 0 : index));
         this.commit = Math.max(this.commit, index);
       }
+      this.#places.skip(place);
       return true;
     } catch {
       return false;
     }
   }
 
-  #addEntry({ index, term }: Entry, from: number, to: number, isVerified: boolean): boolean {
-    const [lastIndex, lastTerm] = [this.lastIndex, this.#terms.at(-1) ?? 0];
+  #addEntry(entry: Entry, place: Place, isVerified: boolean): boolean {
+    const { index, term } = entry;
+    const { lastIndex, lastTerm } = this.#places;
     if (index === 0 || (index <= this.commit && index <= lastIndex)) return false;
     if (!isVerified && (index <= lastIndex || index > lastIndex + 1 + this.#damagedBytes / FRAME_BYTES_MIN))
       return false;
@@ -268,11 +274,7 @@ export class LogRemains implements Disposable {
     const mayBeReplaced = this.#damagedBytes > 0 && term > lastTerm && isVerified;
     this.#dropAfter(mayBeReplaced ? Math.min(this.commit, index - 1) : index - 1);
     this.commitBeforeLastEntry = this.commit;
-    this.indexes.push(index);
-    this.#terms.push(term);
-    this.#segments.push(this.#descriptors.length - 1);
-    this.#offsets.push(from);
-    this.#lengths.push(to - from);
+    this.#places.add(entry, place);
     if (isVerified) this.#damagedBytes = 0;
     else this.#unverified.push(index);
     this.lostAtEnd = "none";
@@ -281,8 +283,7 @@ export class LogRemains implements Disposable {
 
   #dropAfter(index: number): void {
     if (index >= this.lastIndex) return;
-    const count = this.countUpTo(index);
-    for (const list of [this.indexes, this.#terms, this.#segments, this.#offsets, this.#lengths]) list.length = count;
+    this.#places.dropAfter(index);
     this.#unverified = this.#unverified.filter((each) => each <= index);
   }
 

@@ -36,7 +36,7 @@ function digestOf({ key, value }: Readonly<Record<"key" | "value", Uint8Array>>)
 /** Returns the digests of all puts, each with whether it also occurs outside a transaction. */
 async function putsOf(log: LogRemains, { signal }: Job): Promise<Map<number, boolean>> {
   const digests = new Map<number, boolean>();
-  for (const at of log.indexes.keys()) {
+  for (let at = 0; at < log.count; at++) {
     if (at % SLICE_ENTRIES === 0) await nextTurn(undefined, { signal });
     for (const { put, branch } of writesAt(log, at)) {
       if (!put || put.ignoreValue) continue;

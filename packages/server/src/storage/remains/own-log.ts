@@ -38,7 +38,7 @@ function possibleLogs(logs: readonly LogRemains[], tree: Tree): LogRemains[] {
   const listed = logs.filter(({ memberId }) => listsMember(tree, memberId) !== false);
   return (listed.length > 0 ? listed : logs.filter(({ memberId }) => listsMember(tree, memberId, "members_removed")))
     .filter((log) => term === 0 || (log.termOf(index) ?? term) === term)
-    .filter((log) => (log.indexes[0] ?? 0) <= index + 1 || log.snapshots.has(index));
+    .filter((log) => (log.firstIndex ?? 0) <= index + 1 || log.snapshots.has(index));
 }
 
 /** The IDs alone do not decide, because a restore with the same token keeps them. */

@@ -295,6 +295,6 @@ function uint32At(bytes: Uint8Array, at: number): number {
   return (low | ((bytes[at + 2] as number) << 16) | ((bytes[at + 3] as number) << 24)) >>> 0;
 }
 
-function padOf(high: number): number {
+export function padOf(high: number): number {
   return high & 0x8000_0000 ? (high >>> 24) & 7 : 0;
 }

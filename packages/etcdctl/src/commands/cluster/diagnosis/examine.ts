@@ -134,7 +134,8 @@ async function compare(session: Session, replies: readonly MemberReply[]) {
   if (traced.length === 0) return { traced, clusters: [], traces };
 
   const commits = traced.map(({ status }) => (status?.leader ? status.raftIndex : Number.POSITIVE_INFINITY));
-  const answer = await compareTraces(session, traces.filter(isTrace), { commits, signal: session.signal });
+  const machines = traced.map(({ machine }) => machine);
+  const answer = await compareTraces(session, traces.filter(isTrace), { machines, commits, signal: session.signal });
   return { traced, clusters: answer.clusters.flatMap((each) => splitAtOutdatedLeader(each, traced)), traces };
 }
 

@@ -158,7 +158,7 @@ async function ofMember(paths: MemberFiles, job: Job, opened: Disposable[], borr
     throw new OfflineError(
       `${borrowed} does not list the member of ${paths.walDir}, so it may be from another cluster`,
     );
-  if (log.indexes.length === 0) {
+  if (log.count === 0) {
     if (databases.length === 0) {
       const text = ownLog.doubt ?? `${paths.memberDir} has neither a database nor a WAL that can be read`;
       throw new OfflineError(withDataDirsBelow(text, paths.dataDir ?? paths.memberDir));
