@@ -4,7 +4,7 @@ import os from "node:os";
 import path from "node:path";
 import type { Io } from "@etcd-ts/cli";
 import { expect, it, onTestFinished, vi } from "vitest";
-import { UnreachableHostError } from "./network.ts";
+import { LoginError, UnreachableHostError } from "./network.ts";
 import { remoteLine, Ssh } from "./ssh.ts";
 
 const WORDS = ["it's", "$(false) `false` $HOME", "a\\\\b\\0101\\c", "two\nlines!", "%s ü;*", "", "-n", "\\'1"];
@@ -40,4 +40,5 @@ it.runIf(process.platform === "linux")("logIn() tries all hosts at once, and ask
   const logins = await Promise.allSettled(["dead1", "dead2", "a", "b", "c"].map((address) => ssh.logIn(address)));
   const outcomes = logins.map((each) => (each.status === "rejected" ? each.reason.constructor : "in"));
   expect(outcomes).toEqual([UnreachableHostError, UnreachableHostError, "in", "in", "in"]);
+  await expect(ssh.logIn("d", { isQuiet: true })).rejects.toThrow(LoginError);
 });

@@ -2,6 +2,7 @@
 import os from "node:os";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { afterEach, beforeEach, expect, it, vi } from "vitest";
+import type { Operand } from "../../hosts/machine.ts";
 import { Session } from "../../hosts/session.ts";
 import { FakeCluster } from "../../testing/hosts/cluster.ts";
 import { HostError, orHostError } from "../../hosts/steps.ts";
@@ -145,7 +146,8 @@ it("tryLogIn() neither locks, asks nor prints, and gives up hosts that hang", as
   lackTools("b");
   hangAt("c", () => true);
   const run = inSession(async (session) => {
-    const { reached, unreached } = await session.tryLogIn([..."abcde"].map((address) => ({ address, dataDir: "" })));
+    const operands = [..."abcde"].map((address) => ({ address, dataDir: "" }) as Operand);
+    const { reached, unreached } = await session.tryLogIn(operands);
     expect(unreached.map(({ error }) => error.message)).toEqual([
       "cannot log in to d",
       "e has made no progress for 10 s",
