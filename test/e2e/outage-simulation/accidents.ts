@@ -43,6 +43,21 @@ const follower = (world: World): Server[] =>
     reachable(world).filter(({ etcd }) => etcd && !etcd.isLeader),
   );
 
+/** etcd's own tool gives the members their old IDs. */
+function restoreAll({ world, backups }: Stage, isChosen: (server: Server) => boolean): readonly Server[] {
+  const [{ db } = { db: EMPTY_DATABASE }] = backups.values();
+  const members = world.founders.map((member) => ({ ...member, name: hostOfMember(member) }));
+  const hit = kill(
+    world,
+    reachable(world).filter((server) => backups.has(server) && isChosen(server)),
+  );
+  for (const server of hit) {
+    const memberId = members.find(({ name }) => name === server.host.address)?.id ?? 0n;
+    server.disk = restoredDisk(db, members, { clusterId: 1n, memberId });
+  }
+  return hit;
+}
+
 /** These leave the data of all members, so a start is the whole cure. */
 export const HARMLESS: Readonly<Record<string, Accident>> = {
   kill: ({ world }) => kill(world, some(world, reachable(world))),
@@ -62,7 +77,10 @@ export const HARMLESS: Readonly<Record<string, Accident>> = {
     world.write(1);
     world.dropsMessage = undefined;
     for (const [{ disk }, db] of before) if (db.index >= disk.snapshot.index) disk.db = db;
-    return kill(world, reachable(world));
+    return kill(
+      world,
+      [...world.servers.values()].filter(({ host, etcd }) => etcd || host.login === "works"),
+    );
   },
 
   purge({ world }) {
@@ -145,21 +163,13 @@ export const OTHERS: Readonly<Record<string, Accident>> = {
     return [server];
   },
 
-  /** etcd's own tool gives the members their old IDs. */
-  restore({ world, backups }) {
-    const [{ db } = { db: EMPTY_DATABASE }] = backups.values();
-    const members = world.founders.map((member) => ({ ...member, name: hostOfMember(member) }));
-    const hit = kill(
+  restore(stage) {
+    const { world, backups } = stage;
+    const chosen = some(
       world,
-      some(
-        world,
-        reachable(world).filter((server) => backups.has(server)),
-      ),
+      reachable(world).filter((server) => backups.has(server)),
     );
-    for (const server of hit) {
-      const memberId = members.find(({ name }) => name === server.host.address)?.id ?? 0n;
-      server.disk = restoredDisk(db, members, { clusterId: 1n, memberId });
-    }
+    const hit = restoreAll(stage, (server) => chosen.includes(server));
     for (const { host } of world.random.below(4) === 0 ? [] : hit) world.launch(host);
     return hit;
   },
@@ -214,5 +224,73 @@ export const OTHERS: Readonly<Record<string, Accident>> = {
     for (const { host } of hit) host.login = "works";
     if (world.random.below(2) === 0) for (const { host } of hit) world.reboot(host.address);
     return hit;
+  },
+};
+
+/** Faults of the network and of the disks, and chains of accidents that a random choice seldom makes. */
+export const HARDER: Readonly<Record<string, Accident>> = {
+  partition({ world }) {
+    const hit = one(world, reachable(world));
+    for (const { host } of hit)
+      for (const other of world.hosts.keys()) if (other !== host.address) host.cutFrom.add(other);
+    return hit;
+  },
+
+  /** Its etcd goes on. */
+  "refuse SSH"({ world }) {
+    const hit = some(
+      world,
+      reachable(world).filter(({ etcd }) => etcd),
+    );
+    for (const { host } of hit) host.login = "denied";
+    return hit;
+  },
+
+  stall({ world }) {
+    const hit = some(
+      world,
+      reachable(world).filter(({ etcd }) => etcd),
+    );
+    for (const server of hit) server.isStalled = true;
+    return hit;
+  },
+
+  unreadable({ world }) {
+    const hit = kill(world, one(world, reachable(world)));
+    for (const { host } of hit) host.failing = /__trace/;
+    return hit;
+  },
+
+  /** A member lags, the power fails, and another one comes back on an empty disk. */
+  "lag and empty disk"(stage) {
+    const { world } = stage;
+    const lagging = HARMLESS["lag"]?.(stage) ?? [];
+    const hit = one(
+      world,
+      kill(world, reachable(world)).filter((server) => !lagging.includes(server)),
+    );
+    for (const server of hit) server.disk = undefined;
+    for (const { host } of hit) world.launch(host);
+    return hit;
+  },
+
+  /** A member has had several leaders, and is down while the others are restored and take writes. One may then fail, and the operator may have no login there. */
+  "restore without one"(stage) {
+    const { world } = stage;
+    for (let elections = world.random.below(3); elections > 0; elections--) {
+      for (const { host } of kill(world, reachable(world))) world.launch(host);
+      world.settle();
+    }
+    if (world.random.below(2) === 0) HARMLESS["purge"]?.(stage);
+    const [old] = one(world, kill(world, reachable(world)));
+    const restored = restoreAll(stage, (server) => server !== old);
+    for (const { host } of restored) world.launch(host);
+    world.settle();
+    world.write(1 + world.random.below(12));
+    if (world.random.below(2) === 0) HARMLESS["purge"]?.(stage);
+    for (const { host } of kill(world, world.random.below(2) === 0 ? one(world, restored) : []))
+      host.login = "unreachable";
+    if (world.random.below(2) === 0) for (const { host, etcd } of restored) if (etcd) host.login = "denied";
+    return old ? [old] : [];
   },
 };

@@ -4,16 +4,15 @@ import fs from "node:fs";
 import type { Outcome } from "../../../packages/etcdctl/src/testing/harness.ts";
 import { SeededRandom } from "../../../packages/server/src/lib/testing/seeded-random.ts";
 import { ConfChangeType } from "../../../packages/server/src/pb/raftpb.ts";
-import { HARMLESS, LOSSES, OTHERS, type Stage } from "./accidents.ts";
+import { HARDER, HARMLESS, LOSSES, OTHERS, type Stage } from "./accidents.ts";
 import { type Disk, lastTermOf, provenIndexOf, writeOf } from "./member.ts";
+import { excusesIn } from "./signs.ts";
 import { changeMembers, leaderAt } from "./tools.ts";
 import { type Server, World } from "./world.ts";
 
 const STEPS_MAX = 6;
-const ACCIDENTS = { ...HARMLESS, ...LOSSES, ...OTHERS };
-/** The ways in which a step says that it may drop writes of an examined host. */
-const ANNOUNCED =
-  /may have writes that the (?:other members|cluster) lack|give up the writes|Writes that only .* may have|may lack keys|may overwrite writes/;
+const USUAL = { ...HARMLESS, ...LOSSES, ...OTHERS };
+const ACCIDENTS = { ...USUAL, ...HARDER };
 
 /** Any file can stand for the backup, because the hosts look up its content. */
 const BACKUP = `${import.meta.dirname}/testdata/backup.txt`;
@@ -40,6 +39,7 @@ class Scenario {
   /** Acknowledged writes that an examined host has had, and of whose loss no step has warned. */
   readonly #expected = new Set<number>();
   readonly #givenUp = new Set<number>();
+  #isPartial = false;
   #interruptions = 0;
   #hasPendingChange = false;
 
@@ -80,9 +80,16 @@ class Scenario {
     return servers.filter(({ host }) => host.login === "works");
   }
 
-  /** Returns the acknowledged writes that an examined host can read. */
-  #readable(): Set<number> {
-    const disks = this.#examined.flatMap(({ disk, unmounted }) => [disk ?? [], unmounted ?? []].flat());
+  /** A member that runs is at risk even if its host is not examined. */
+  get #watched(): Server[] {
+    return [...this.#world.servers.values()].filter((server) => server.etcd || this.#examined.includes(server));
+  }
+
+  /** Returns the acknowledged writes that these hosts have. */
+  #readable(servers = this.#watched): Set<number> {
+    const disksOf = (all: readonly Server[]): Disk[] =>
+      all.flatMap(({ disk, unmounted }) => [disk ?? [], unmounted ?? []].flat());
+    const disks = disksOf(this.#watched);
     // Nothing tells such a write from one that was never committed, which a later leader has rightly overwritten.
     const isOverruled = (write: number, disk: Disk): boolean => {
       const entry = disk.entries.find((each) => writeOf(each) === write);
@@ -96,7 +103,7 @@ class Scenario {
         disk.isDamaged && 2 * lacking.length > disk.db.members.filter((each) => !each.isLearner).length;
       return entry !== undefined && entry.index > provenIndexOf(disk) && (disks.some(overrules) || isOutvoted);
     };
-    const all = disks.flatMap((disk) => writesOn(disk).filter((write) => !isOverruled(write, disk)));
+    const all = disksOf(servers).flatMap((disk) => writesOn(disk).filter((write) => !isOverruled(write, disk)));
     return new Set(all).intersection(this.#world.acknowledged);
   }
 
@@ -106,7 +113,7 @@ class Scenario {
         ? `${etcd.isReady ? "ready" : "running"}, follows ${etcd.node.lead.toString(16)}`
         : host.login === "works"
           ? "stopped"
-          : "unreachable";
+          : "stopped, without a login";
       const log = disk?.entries.map(
         (entry) => `${entry.index}/${entry.term}${writeOf(entry) === undefined ? "" : `=w${writeOf(entry)}`}`,
       );
@@ -137,12 +144,13 @@ class Scenario {
     return next;
   }
 
-  /** Two histories may reach one revision at one index. Only `doctor --hashes` finds that, as the last step says. */
-  #differOnlyInHashes(): boolean {
+  /** Two histories may reach one revision at one index. Only their hashes differ then. */
+  #differOnlyInHashes({ text }: Advice): boolean {
     const countOf = (fact: (etcd: Server["etcd"]) => unknown): number =>
       new Set(this.#examined.map(({ etcd }) => JSON.stringify(fact(etcd)))).size;
     const stateOf = (etcd: Server["etcd"]) => [`${etcd?.node.lead}`, etcd?.disk.commit, etcd?.disk.db.revision];
     return (
+      text.includes("doctor --hashes") &&
       countOf(stateOf) === 1 &&
       countOf((etcd) => etcd?.disk.db.rows) > 1 &&
       !this.lines.join().includes("accident: corrupt")
@@ -193,6 +201,40 @@ class Scenario {
     return /--user|systemctl stop/.test(text);
   }
 
+  /** Lists all hosts, or else ends the faults of the network and the disks. Returns false if there is nothing left to do. */
+  #lookFurther(): boolean {
+    const world = this.#world;
+    const faulty = this.#faulty;
+    if (this.#isPartial) {
+      this.#isPartial = false;
+      this.#hosts = [...world.servers.keys()];
+      return true;
+    }
+    for (const server of faulty) {
+      const { host } = server;
+      host.cutFrom.clear();
+      Object.assign(host, { failing: undefined, login: host.login === "denied" ? "works" : host.login });
+      server.isStalled = false;
+    }
+    if (faulty.length === 0) return false;
+    this.lines.push("the faults have ended");
+    this.#afterAccident();
+    return true;
+  }
+
+  get #faulty(): Server[] {
+    return [...this.#world.servers.values()].filter(
+      ({ host, isStalled }) => host.cutFrom.size > 0 || host.login === "denied" || host.failing || isStalled,
+    );
+  }
+
+  /** What etcd does by itself is no step. */
+  #afterAccident(): void {
+    this.#world.work();
+    const all = [...this.#world.servers.values()].filter(({ host }) => host.login !== "unreachable");
+    for (const write of this.#expected.difference(this.#readable(all))) this.#giveUp(write);
+  }
+
   #giveUp(write: number): void {
     this.#givenUp.add(write);
     this.#expected.delete(write);
@@ -239,10 +281,25 @@ class Scenario {
     const listed = this.#examined.filter(({ host }) => line.split(" ").includes(host.address));
     const rebooted = listed.filter(() => world.random.below(2) === 0);
     for (const { host } of rebooted) world.reboot(host.address);
-    world.work();
     this.lines.push(`interrupted; rebooted: ${rebooted.map(({ host }) => host.address).join(" ")}`);
-    // What etcd does after a reboot is an accident, and no step.
-    for (const write of this.#expected.difference(this.#readable())) this.#giveUp(write);
+    this.#afterAccident();
+  }
+
+  /** Gives up the writes that a step has said it may drop, as far as no leader serves them. */
+  #excuse(text: string, before: ReadonlyMap<string, ReadonlySet<number>>): void {
+    const world = this.#world;
+    const served = new Set(world.leaders.flatMap(({ disk }) => writesOn(disk)));
+    for (const { hosts, keeping = [...before.keys()].filter((name) => !hosts.includes(name)) } of excusesIn(text)) {
+      // A cluster that is given up takes writes until the command stops it.
+      const disks = hosts.map((name) => world.server(name)).flatMap(({ disk, kept }) => [disk, ...kept]);
+      const named = [
+        ...hosts.flatMap((name) => [...(before.get(name) ?? [])]),
+        ...disks.flatMap((disk) => writesOn(disk)),
+      ];
+      const isKept = (write: number): boolean =>
+        served.has(write) || keeping.some((name) => before.get(name)?.has(write));
+      for (const write of named) if (!isKept(write)) this.#giveUp(write);
+    }
   }
 
   /** Returns false if it was interrupted. */
@@ -250,8 +307,9 @@ class Scenario {
     const world = this.#world;
     if (this.#call(line)) return true;
     const before = this.#readable();
-    // A choice also gives up the writes that the other cluster's later term has overruled since an earlier step.
-    const stored = new Set(this.#examined.flatMap(({ disk }) => writesOn(disk))).intersection(this.#expected);
+    const beforeOn = new Map(this.#watched.map((server) => [server.host.address, this.#readable([server])]));
+    for (const write of before.difference(this.#givenUp)) this.#expected.add(write);
+    const isFaulty = this.#faulty.length > 0;
     const exits = (): number => this.#examined.reduce((sum, server) => sum + server.exits, 0);
     const exitsBefore = exits();
     const clusterIds = new Set(this.#examined.map(({ disk }) => disk?.clusterId));
@@ -261,21 +319,17 @@ class Scenario {
     const isInterrupted = endInterruption?.() === true;
     world.work();
 
+    const paragraph =
+      advice.text
+        .split(`${line}\n`)[0]
+        ?.split(/\n {2}.*\n/)
+        .at(-1) ?? "";
+    this.#excuse(`${paragraph}\n${out}${err}`, beforeOn);
+    // Only a member that could not be compared is overwritten without a copy.
+    const risked = `${out}${err}`.includes("could not be compared with that of") ? this.#givenUp : new Set();
     const kept = [...world.servers.values()].flatMap(({ disk, unmounted, kept }) => [disk, unmounted, ...kept]);
-    assert.deepEqual(
-      [...before.difference(new Set(kept.flatMap((disk) => writesOn(disk))))],
-      [],
-      "writes were destroyed",
-    );
-    if (ANNOUNCED.test(`${advice.text}${out}${err}`)) {
-      const served = new Set(this.#examined.flatMap(({ etcd }) => (etcd?.isLeader ? writesOn(etcd.disk) : [])));
-      // A cluster that is given up takes writes until the command stops it.
-      const lost =
-        advice.kind === "choose"
-          ? before.union(this.#readable().union(stored).difference(served))
-          : before.difference(served).union(before.difference(this.#readable()));
-      for (const write of lost) this.#giveUp(write);
-    }
+    const destroyed = before.difference(new Set(kept.flatMap((disk) => writesOn(disk))));
+    assert.deepEqual([...destroyed.difference(risked)], [], "writes were destroyed");
 
     if (isInterrupted) {
       this.#interruptions--;
@@ -290,6 +344,8 @@ class Scenario {
         );
       return false;
     }
+    // The operator's own command may be refused, and a fault or a host that was left out may let any one fail.
+    if (exit !== 0 && (advice.kind === "own" || ((isFaulty || this.#isPartial) && this.#lookFurther()))) return true;
     // A damaged database does not show whether authentication is on.
     if (`${out}${err}`.includes("refused the login") && !this.#env["ETCDCTL_USER"])
       return this.#repair({ ...advice, text: err + out });
@@ -313,8 +369,20 @@ class Scenario {
     for (let round = 0; ; round++) {
       const advice = await this.#doctor();
       const isLost = (name: string): boolean => world.host(name).login !== "works";
+      const isCommand =
+        ["restart", "join", "recover", "choose"].includes(advice.kind) &&
+        !/cluster doctor/.test(advice.commands.join());
+      if (advice.kind === "none")
+        assert.ok(
+          this.#examined.every(({ etcd }) => etcd && world.serves(etcd)),
+          "a member does not serve",
+        );
+      if ((!isCommand || steps.length >= STEPS_MAX / 2) && this.#lookFurther()) {
+        steps.length = 0;
+        continue;
+      }
       if (advice.kind === "none") {
-        if (this.#differOnlyInHashes()) return steps;
+        if (this.#differOnlyInHashes(advice)) return steps;
         this.#requireHealthy();
         this.#requireNothingDropped();
         return steps;
@@ -330,6 +398,8 @@ class Scenario {
       )
         return steps;
       if (advice.text.includes("No majority is known")) return steps;
+      // The addition of a learner had timed out, so nobody has set up its host.
+      if (advice.text.includes("http://l:2380") && !world.servers.has("l")) return steps;
 
       // Each lost member needs a join of its own.
       assert.ok(
@@ -361,18 +431,42 @@ class Scenario {
     );
   }
 
-  async run(): Promise<void> {
+  /** The operator lists only some hosts, or begins with a command that doctor has not advised. */
+  async #beginAlone(): Promise<void> {
+    const world = this.#world;
+    const { random } = world;
+    const reachable = this.#hosts.filter((name) => world.host(name).login === "works");
+    const down = reachable.filter((name) => !world.server(name).etcd);
+    const named = down[random.below(down.length || 1)] ?? reachable[0];
+    if (named === undefined) return;
+    this.#hosts = this.#hosts.filter((name) => name === named || random.below(4) === 0);
+    this.#isPartial = true;
+
+    const command = ["restart", "restart --yes", "restart --yes", "join", "recover"][random.below(8)];
+    if (command === undefined) return;
+    this.#describe();
+    const hosts = command === "join" ? named : this.#hosts.join(" ");
+    // Who replaces a member unasked gives up what only that one has.
+    const text = command === "join" ? `${named} may have writes that the other members lack` : "";
+    await this.#take(`etcdctl cluster ${command} ${hosts}`, { kind: "own", text, commands: [] });
+  }
+
+  /** @param isHard it also has the harder accidents, and an operator who does not begin as the manual says */
+  async run(isHard: boolean): Promise<void> {
     const world = this.#world;
     const { random } = world;
     const pick = (from: object): string => Object.keys(from)[random.below(Object.keys(from).length)] as string;
-    const isOrdinary = random.below(5) === 0;
-    const names = Array.from({ length: 2 + random.below(3) }, () => pick(isOrdinary ? HARMLESS : ACCIDENTS));
+    const isOrdinary = !isHard && random.below(5) === 0;
+    const names = Array.from({ length: 2 + random.below(3) }, () => pick(isOrdinary ? HARMLESS : USUAL));
+    if (isHard) names.splice(random.below(2), 4, pick(HARDER), ...(random.below(2) === 0 ? [pick(ACCIDENTS)] : []));
+    if (isHard && random.below(4) === 0) names.push("refuse SSH");
     const hasLoss = isOrdinary && world.servers.size > 1 && random.below(2) === 0;
     for (const name of hasLoss ? [...names.slice(1), pick(LOSSES)] : names) this.#happen(name);
 
     this.#hosts = [...world.servers.keys()];
     this.#interruptions = isOrdinary ? 0 : random.below(3);
     world.writeRate = random.below(2) / 4;
+    if (isHard && random.below(3) > 0) await this.#beginAlone();
     const steps = await this.#followAdvice();
     if (isOrdinary) {
       assert.match(
@@ -382,7 +476,7 @@ class Scenario {
       );
     } else if (this.#hosts.length > 0 && [...world.hosts.values()].some(({ login }) => login !== "works")) {
       this.#happen("return");
-      for (const write of this.#expected.difference(this.#readable())) this.#giveUp(write);
+      this.#afterAccident();
       this.#hosts = [...world.servers.keys()].filter(
         (name) => this.#hosts.includes(name) || world.host(name).login === "works",
       );
@@ -391,10 +485,11 @@ class Scenario {
   }
 }
 
-/** @throws an error with the whole story, if the seed breaks a rule */
-export async function simulate(seed: number): Promise<void> {
+/** Returns the whole story. @throws an error with that story, if the seed breaks a rule */
+export async function simulate(seed: number, { isHard = false } = {}): Promise<string> {
   const scenario = new Scenario(seed);
-  await scenario.run().catch((cause: Error) => {
-    throw new Error(`seed ${seed}: ${cause.message}\n${scenario.lines.join("\n")}`, { cause });
+  await scenario.run(isHard).catch((cause: Error) => {
+    throw new Error(`${isHard ? "hard " : ""}seed ${seed}: ${cause.message}\n${scenario.lines.join("\n")}`, { cause });
   });
+  return scenario.lines.join("\n");
 }

@@ -83,6 +83,7 @@ function view(world: World, place: Place, { more = [], apart }: Request<"view">)
       raftIndex: etcd.node.basicStatus().commit,
       dbSize: 1000,
       isCaughtUp: found.every(({ disk }) => disk.db.index <= db.index),
+      isServing: world.serves(etcd),
       peers: db.members.filter(isUp).map(({ id }) => hex(id)),
     };
     return { ...recordOf({ ...member, peerUrls: [...member.peerUrls], clientUrls: [...member.clientUrls] }), status };
@@ -148,6 +149,8 @@ function admit(world: World, { endpoints, oldId, name, urls, upTo }: Request<"ad
   return hex(id);
 }
 
+const hashOf = (db: Database | undefined): string => JSON.stringify([Boolean(db?.isCorrupt), db?.rows]);
+
 export const verbsOf = (world: World): Handlers => ({
   ...VERBS,
   view: (place, request) => view(world, place, request),
@@ -159,8 +162,8 @@ export const verbsOf = (world: World): Handlers => ({
       .flatMap(({ clientUrls }) => clientUrls),
 
   differentHashes: (_, { members }) =>
-    pairsOf(members.map(({ id, endpoint }) => ({ id, db: answering(world, endpoint)?.disk.db })))
-      .filter(([a, b]) => Boolean(a.db?.isCorrupt) !== Boolean(b.db?.isCorrupt))
+    pairsOf(members.map(({ id, endpoint }) => ({ id, hash: hashOf(answering(world, endpoint)?.disk.db) })))
+      .filter(([a, b]) => a.hash !== b.hash)
       .map((pair) => pair.map(({ id }) => id)),
 
   moveLeader(_, { endpoints, to }) {

@@ -31,6 +31,8 @@ export interface Server {
   /** What was set aside or copied. */
   readonly kept: Disk[];
   etcd: Etcd | undefined;
+  /** Its disk takes no write, so its etcd answers only calls for its status. */
+  isStalled?: boolean;
   /** How often etcd has ended by itself. */
   exits: number;
 }
@@ -131,7 +133,7 @@ export class World extends FakeCluster {
   }
 
   override kill(...addresses: readonly string[]): void {
-    for (const address of addresses) this.server(address).etcd = undefined;
+    for (const address of addresses) Object.assign(this.server(address), { etcd: undefined, isStalled: false });
     super.kill(...addresses);
     this.#isSettled = false;
   }
@@ -155,7 +157,12 @@ export class World extends FakeCluster {
       ? this.servers.get(hostOfMember(member))
       : [...this.servers.values()].find(({ etcd }) => etcd?.disk.memberId === message.to);
     const receiver = to?.etcd;
-    const isAccepted = to && receiver?.disk.clusterId === clusterId && receiver.disk.memberId === message.to;
+    const isAccepted =
+      to &&
+      !to.isStalled &&
+      this.areLinked(from.host, to.host) &&
+      receiver?.disk.clusterId === clusterId &&
+      receiver.disk.memberId === message.to;
     if (isAccepted && receiver.disk.db.removed.includes(memberId))
       this.#exit(from, "the member has been permanently removed from the cluster");
     else if (isAccepted && !this.dropsMessage?.(message)) this.#guarded(to, () => receiver.receive(message));
@@ -181,7 +188,7 @@ export class World extends FakeCluster {
       isBusy = false;
       for (const server of this.servers.values()) {
         const { etcd } = server;
-        if (!etcd) continue;
+        if (!etcd || server.isStalled) continue;
         this.#guarded(server, () => {
           for (const message of etcd.work()) if (server.etcd) this.#deliver(server, etcd, message);
         });
@@ -190,22 +197,33 @@ export class World extends FakeCluster {
         if (server.etcd && etcd.disk.db.removed.includes(etcd.disk.memberId))
           this.#exit(server, "the member was removed");
       }
-      isBusy = this.live.some(({ node }) => node.hasReady());
+      isBusy = [...this.servers.values()].some(({ etcd, isStalled }) => !isStalled && etcd?.node.hasReady());
     }
   }
 
   /** Clients have stopped waiting for the writes up to this one. */
   #lastAbandoned = 0;
 
+  /** Returns whether a linearizable read succeeds, or for a learner whether it has caught up. */
+  serves({ disk, node }: Etcd): boolean {
+    const working = [...this.servers.values()].filter(({ etcd, isStalled }) => etcd && !isStalled);
+    const serverOf = (id: bigint) =>
+      working.find(({ etcd }) => etcd?.disk.memberId === id && etcd.disk.clusterId === disk.clusterId);
+    const leader = serverOf(node.lead);
+    const follows = (id: bigint): boolean => {
+      const server = serverOf(id);
+      return Boolean(leader && server?.etcd?.node.lead === node.lead && this.areLinked(leader.host, server.host));
+    };
+    const { members = [], index = 0 } = leader?.etcd?.disk.db ?? {};
+    const voters = members.filter(({ isLearner }) => !isLearner);
+    const hasQuorum = 2 * voters.filter(({ id }) => follows(id)).length > voters.length;
+    return hasQuorum && follows(disk.memberId) && disk.db.index >= index;
+  }
+
   #isStable(): boolean {
-    return this.live.every(({ disk, node, isReady }) => {
-      const leader = this.leaders.find(
-        (each) => each.disk.memberId === node.lead && each.disk.clusterId === disk.clusterId,
-      );
-      const voters = leader?.disk.db.members.filter(({ isLearner }) => !isLearner) ?? [];
-      const present = voters.filter((each) => this.servers.get(hostOfMember(each))?.etcd?.node.lead === node.lead);
-      return isReady && leader?.disk.db.index === disk.db.index && 2 * present.length > voters.length;
-    });
+    const isLevel = ({ disk, node }: Etcd): boolean =>
+      this.leaders.some((each) => each.disk.memberId === node.lead && each.disk.db.index === disk.db.index);
+    return this.live.every((etcd) => etcd.isReady && this.serves(etcd) && isLevel(etcd));
   }
 
   /** Lets time pass, until each member follows a leader, or none can be elected. */
@@ -214,7 +232,7 @@ export class World extends FakeCluster {
     this.flush();
     for (let tick = 0; tick < SETTLE_TICKS && !this.#isStable(); tick++) {
       for (const server of this.servers.values()) {
-        this.#guarded(server, () => server.etcd?.node.tick());
+        if (!server.isStalled) this.#guarded(server, () => server.etcd?.node.tick());
         this.flush();
       }
     }

@@ -1,4 +1,4 @@
-import { Cluster, Code } from "@etcd-ts/client/wire";
+import { Cluster, Code, KV } from "@etcd-ts/client/wire";
 import { etcdErrorFromStatus } from "@etcd-ts/client/wire/internal";
 import { expect, it } from "vitest";
 import type { CommandContext } from "../context.ts";
@@ -26,6 +26,26 @@ it.each([
 ])("view() %s", async (_, applied, timeoutMs, isCaughtUp) => {
   const { members } = await view({}, contextOf(applied, timeoutMs));
   expect(members.map(({ status }) => status?.isCaughtUp)).toEqual([true, isCaughtUp]);
+});
+
+it.each([
+  [Code.InvalidArgument, "etcdserver: user name is empty", true],
+  [Code.PermissionDenied, "etcdserver: permission denied", true],
+  [Code.DataLoss, "etcdserver: corrupt cluster", true],
+  [Code.Unavailable, "etcdserver: request timed out", false],
+  [Code.DeadlineExceeded, "context deadline exceeded", false],
+])("view() tells from a read that fails with %d %s whether a voter serves", async (code, message, isServing) => {
+  const context = contextOf([10], 1);
+  const connect: CommandContext["connect"] = async (options) => {
+    const connected = await context.connect(options);
+    const call = (method, request, callOptions) =>
+      method === KV.methods.range
+        ? Promise.reject(etcdErrorFromStatus(code, message))
+        : connected.client.call(method, request, callOptions);
+    return { ...connected, client: { ...connected.client, call } };
+  };
+  const { members } = await view({}, { ...context, connect });
+  expect(members.map(({ status }) => status?.isServing)).toEqual([isServing, isServing]);
 });
 
 it("view() logs in if the client certificate names no user", async () => {

@@ -2,7 +2,7 @@
 import { setTimeout as delay } from "node:timers/promises";
 import { hexId } from "@etcd-ts/cli";
 import type { MethodOf } from "@etcd-ts/client";
-import { Cluster, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
+import { Cluster, KV, Maintenance, type Member, type StatusResponse } from "@etcd-ts/client/wire";
 import { alarmsIn } from "../members/alarms.ts";
 import { MemberMetrics } from "../members/member-metrics.ts";
 import { limitOf, QUOTA_METRIC } from "../members/quota.ts";
@@ -12,6 +12,7 @@ import { peerLinks } from "../maintenance/links.ts";
 import { type Answering, isProxy, locate, PROXY_PROBLEM, searchOf } from "../maintenance/survey.ts";
 
 const NEXT_LOOK_MS = 200;
+export const ANY_READ = { key: Uint8Array.of(0), countOnly: true };
 
 export interface ViewRequest {
   /** Asked in addition to the endpoints. */
@@ -35,6 +36,10 @@ export interface MemberStatus {
   readonly dbSize: number;
   /** It has applied, within the command timeout, what was committed when the members first answered. */
   readonly isCaughtUp: boolean;
+  /** A voter has answered a linearizable read. A learner refuses those, and serves if it has a leader and is caught up. */
+  readonly isServing: boolean;
+  /** Set only if it does not serve. */
+  readonly isDefragmenting?: boolean | undefined;
   readonly quota?: number | undefined;
   /** The IDs of the members to which it is connected. Undefined if its metrics do not tell. */
   readonly peers?: readonly string[] | undefined;
@@ -127,6 +132,15 @@ class StatusClient implements AsyncDisposable {
       throw new Error(connectionErrorIn(error)?.message ?? errorText(error));
     });
 
+  /** etcd checks the login and the alarms only when its leader has confirmed the read, so those refusals are answers too. */
+  async answersRead(endpoint: string): Promise<boolean> {
+    const { client, timeoutMs } = await this.probe(endpoint);
+    return client.call(KV.methods.range, ANY_READ, { timeoutMs, endpoint }).then(
+      () => true,
+      (error: unknown) => refusesLogin(error) || kindOf(error) === "Corrupt",
+    );
+  }
+
   async outcomes(endpoints: readonly string[]): Promise<{ replies: MemberReply[]; failures: string[] }> {
     const calls = [...new Set(endpoints)].map((endpoint) =>
       this.asked.getOrInsertComputed(endpoint, this.status).then(
@@ -179,6 +193,11 @@ async function metricsOf(
   return { peers: links?.connected, quota: limitOf(at.status, page?.value(QUOTA_METRIC)) };
 }
 
+async function isDefragmenting(statusClient: StatusClient, member: Member, endpoint: string): Promise<boolean> {
+  const metrics = await MemberMetrics.open(await statusClient.probe(endpoint), []);
+  return (await metrics.read({ member, endpoint }))?.value("etcd_disk_defrag_inflight") === 1;
+}
+
 export async function view(request: ViewRequest, context: CommandContext): Promise<View> {
   const { more = [], apart, withMetrics, withoutLinksOf } = request;
   const endpoints = [...(await context.endpoints()).map((each) => each.trim()), ...more];
@@ -213,15 +232,23 @@ export async function view(request: ViewRequest, context: CommandContext): Promi
       return { ...recordOf(member), silence: member.clientUrls.length > 0 ? each.problem : "has never started" };
 
     const { endpoint, answer: status } = each;
+    const hasLeader = status.leader !== 0n;
+    const [isCaughtUp, answersRead] = await Promise.all([
+      catchesUp(endpoint, status),
+      hasLeader && !status.isLearner && statusClient.answersRead(endpoint),
+    ]);
+    const isServing = status.isLearner ? hasLeader && isCaughtUp : answersRead;
     const facts = {
       endpoint,
       version: status.version,
-      leader: status.leader === 0n ? undefined : hexId(status.leader),
+      leader: hasLeader ? hexId(status.leader) : undefined,
       revision: status.header?.revision ?? 0,
       raftTerm: Number(status.raftTerm),
       raftIndex: Number(status.raftIndex),
       dbSize: status.dbSize,
-      isCaughtUp: await catchesUp(endpoint, status),
+      isCaughtUp,
+      isServing,
+      isDefragmenting: hasLeader && !isServing ? await isDefragmenting(statusClient, member, endpoint) : undefined,
     };
     const at = { member, endpoint, status, isLeader: status.leader === member.id };
     const isAwaited = ({ id }: Member): boolean => hexId(id) !== withoutLinksOf;

@@ -196,6 +196,12 @@ export class ClusterAccess {
   /** Returns the command as the operator would type it at that location. */
   readonly text = (...args: string[]): string => this.#route.text(args);
 
+  /** Like `text`, for one member. It is an error to set both the flag and its variable. */
+  textAt(endpoint: string, args: readonly string[]): string {
+    const unset = this.isLocal && this.#session.context.io.env["ETCDCTL_ENDPOINTS"] ? "env -u ETCDCTL_ENDPOINTS " : "";
+    return unset + this.#route.text([`--endpoints=${endpoint}`, ...args]);
+  }
+
   /** @param args flags have the form `--NAME=VALUE` */
   readonly run = (...args: string[]): Promise<Result> => this.#route.run(args);
 

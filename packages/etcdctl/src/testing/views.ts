@@ -19,6 +19,7 @@ export function viewOf(names: string, changes: Readonly<Record<string, Change>> 
       raftIndex: 1,
       dbSize: 1,
       isCaughtUp: true,
+      isServing: true,
       peers,
     };
     return { ...record, isLearner: change.isLearner ?? false, status: { ...status, ...change } };

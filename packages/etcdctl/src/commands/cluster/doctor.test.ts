@@ -113,7 +113,7 @@ it.each<[string, () => unknown, string, RegExp?]>([
     "a majority serves behind a firewall",
     () => each("bc", (name) => [set(name, { login: "denied" }), host(name).cutFrom.add("a")]),
     "fix: restart a",
-    /a cannot connect to b.*member b .* serves/s,
+    /a cannot connect to b.*Member b .* serves/s,
   ],
   ["a link is cut", () => host("a").cutFrom.add("b"), "fix: doctor a b c", /a cannot connect to b/],
   ["a disk is full", () => [cluster.kill("b"), set("b", { freeKb: 0 })], "make room: restart b", /b:\S+ has 0 B free/],
@@ -241,15 +241,50 @@ it("cluster doctor passes no member that it has not examined, and advises no rec
 it("cluster doctor starts no member beside hosts that it has not examined, and that serve less than it has", async () => {
   cluster.kill("a");
   each("bc", (name) => setData(name, { revision: 1 }));
+  set("bc", { login: "denied" });
   expect((await doctor("a")).step).toBe("reach: doctor a b c");
+});
+
+it("cluster doctor compares a stopped member with the hosts that its data names, and takes no lock there", async () => {
+  cluster.kill("a");
+  setData("a", { history: { ...cluster.history } });
+  const { step, hosts } = await doctor("a");
+  expect(step).toMatch(/^choose: join --replace a; recover --from=a a b c$/);
+  expect(hosts.map(({ host }) => host)).toEqual(["a", "b", "c"]);
+});
+
+it.each(["asks", "denied", "hangs"])(
+  "cluster doctor advises no start without a leader beside a member whose login %s",
+  async (login) => {
+    cluster.kill("a", "c");
+    set("b", { login });
+    const { step, next } = await doctor("a");
+    expect([step, next.text]).toEqual(["reach: doctor a b c", expect.stringContaining("could overwrite its writes")]);
+  },
+);
+
+it.each(["b", "abc"])("cluster doctor sends the operator to the disks of %s, which answer no read", async (names) => {
+  set(names, { failingReads: Number.POSITIVE_INFINITY });
+  const { step, next, hosts } = await doctor();
+  expect([step, next.text]).toEqual(["fix: doctor a b c", expect.stringMatching(/disk may be stalled.*no recovery/)]);
+  expect(hosts.flatMap(({ host, state }) => (state === "stalled" ? host : []))).toEqual([...names]);
+});
+
+it.each([
+  ["busy", { failingReads: 3 }],
+  ["being defragmented", { failingReads: Number.POSITIVE_INFINITY, isDefragmenting: true }],
+])("cluster doctor takes no member that is %s for a stalled one", async (_, change) => {
+  set("b", change);
+  expect((await doctor()).step).toBe("none: ");
 });
 
 it("cluster doctor takes no status from a member of another cluster that has the same member IDs", async () => {
   cluster.kill("a");
   const history = { ...cluster.history, id: "2" };
   each("bc", (name) => setData(name, { history }));
+  set("bc", { login: "denied" });
   const { causes } = await doctor("a");
-  expect(causes).toMatch(/member b /);
+  expect(causes).toMatch(/Member b /);
   expect(causes).not.toMatch(/serves/);
 });
 

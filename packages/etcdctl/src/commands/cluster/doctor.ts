@@ -15,9 +15,10 @@ import type { HostOptions } from "./common/connect.ts";
 import { lackOfRoom, RESTART_OTHERS } from "./common/data-copy.ts";
 import { type Cause, causeOf, exitCauses, findCauses, fullDisk, withoutRepetitions } from "./diagnosis/causes.ts";
 import { type Diagnosis, diagnose } from "./diagnosis/diagnose.ts";
-import { examineOutage, hasAnyStarted } from "./diagnosis/examine.ts";
+import { hasAnyStarted } from "./diagnosis/examine.ts";
 import { type HostState, isRunning, machinesOf, type Outage } from "./diagnosis/facts.ts";
 import { doctorCommand, nextStep, type Step, type StepContext, step, stepReport } from "./diagnosis/next-step.ts";
+import { examineWithPeers } from "./diagnosis/peers.ts";
 import { addressesOf, hostsTable, type Row, rowOf } from "./diagnosis/report.ts";
 import { COPY, WORK } from "./job/snapshot-copy.ts";
 
@@ -99,10 +100,10 @@ async function leftoverWarnings({ outage, invocation }: StepContext): Promise<st
 /** Returns the hosts that lack the disk space for the copy that a start would make. */
 async function roomForCopies(diagnosis: Diagnosis): Promise<Cause[]> {
   if (diagnosis.kind !== "start") return [];
-  const wayOn = diagnosis.cluster.hasLeader ? "" : ` ${RESTART_OTHERS}`;
+  const alternative = diagnosis.cluster.hasLeader ? "" : ` ${RESTART_OTHERS}`;
   const found = await onAll(diagnosis.toCopy, async ({ machine }): Promise<Cause[]> => {
     const fact = await lackOfRoom(machine);
-    return fact ? [{ host: machine.address, text: `${fact}.${wayOn}`, needs: "disk space" }] : [];
+    return fact ? [{ host: machine.address, text: `${fact}.${alternative}`, needs: "disk space" }] : [];
   });
   return found.flat();
 }
@@ -142,7 +143,7 @@ async function examineHosts(
   const access = kept.access?.for(machines) ?? (await ClusterAccess.open(session, machines));
   kept.access = access;
   kept.examined = machines;
-  const outage = await examineOutage(session, { machines, access }, [...unreached, ...failed]);
+  const outage = await examineWithPeers(session, { machines, access }, [...unreached, ...failed]);
   return { access, outage, failed };
 }
 
@@ -177,7 +178,8 @@ async function diagnoseOnce(session: Session, logins: Logins, options: HostOptio
     const cause = causeOf(address, error);
     return { row, causes: [session.stallOf(without.host) ? { ...cause, needs: undefined } : cause, ...causes] };
   };
-  const findings = await onAll(operands, findingOf);
+  const peers = machinesOf(outage.hosts).filter(({ address }) => !operands.some((each) => each.address === address));
+  const findings = await onAll([...operands, ...peers], findingOf);
   const rows = findings.map(({ row }) => row);
   const all = [
     ...findings.flatMap((each) => each.causes),

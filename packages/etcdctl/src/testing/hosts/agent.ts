@@ -66,6 +66,8 @@ function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view"
       raftIndex: host.data?.revision ?? 0,
       dbSize: 1000,
       isCaughtUp: !host.isLagging,
+      isServing: leader !== undefined && peers.includes(leader) && !host.isLagging && host.failingReads-- <= 0,
+      isDefragmenting: host.isDefragmenting,
       peers: peers
         .map(({ data }) => data?.memberId ?? "")
         .filter((id) => ![id, member.id].includes(withoutLinksOf ?? "none")),

@@ -95,6 +95,9 @@ export class FakeHost {
   /** What its etcd has logged since its last start. */
   journal = "";
   isLagging = false;
+  /** The number of further looks at which it answers no linearizable read. */
+  failingReads = 0;
+  isDefragmenting = false;
   /** Its etcd runs, but answers no client. */
   isSilent = false;
   clockAheadMs = 0;

@@ -143,5 +143,6 @@ export function runEtcdutl(cluster: FakeCluster, host: FakeHost, args: readonly 
   const request: JoinRequest = JSON.parse(second);
   const history = historyOf(cluster, request.clusterId) as History;
   const revision = cluster.leaderOf(history)?.data?.revision;
+  host.built = undefined;
   return replace(cluster, host, request.dataDir, { history, memberId: request.memberId, revision, hasServed: false });
 }

@@ -30,6 +30,8 @@ export interface ConnectHooks {
   requireHosts?(machines: readonly Machine[], unreached: readonly Unreached[]): readonly Machine[];
   /** The cluster is not expected to answer, so no time is spent on finding a route to it. */
   readonly isDown?: boolean;
+  /** It also asks the members that are not listed, because the listed ones may be down, or be learners. */
+  readonly asksAllMembers?: boolean;
   /** The command only rewrites the files that etcd is using, wherever they are. */
   readonly ignoresMounts?: boolean;
 }
@@ -53,7 +55,11 @@ export async function connectHosts(
   await requireMounted(machines.filter(({ data }) => !(steps.ignoresMounts && data.isRunning)));
 
   const access = await ClusterAccess.open(session, machines);
-  if (!steps.isDown && machines.some(({ data }) => data.isRunning)) await access.chooseRoute();
+  const members = steps.asksAllMembers ? machines.flatMap(({ data }) => data.members) : [];
+  const unlisted = members.filter(({ id }) => !machines.some(({ data }) => data.member?.id === id));
+  access.addEndpoints(unlisted.flatMap(({ clientURLs }) => clientURLs));
+  const mayAnswer = unlisted.length > 0 || machines.some(({ data }) => data.isRunning);
+  if (!steps.isDown && mayAnswer) await access.chooseRoute();
   return { machines, access };
 }
 

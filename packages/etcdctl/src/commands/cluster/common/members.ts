@@ -16,6 +16,20 @@ export interface Identity {
   readonly peerUrls: readonly string[];
 }
 
+/**
+ * Returns the member in whose place a host with these settings would start. Its data tells only which of the members
+ * called `default` it is, because a disk may be a copy of another member's.
+ */
+export function memberReplacedBy<Each extends Identity & { readonly id: string }>(
+  { name, peerUrls, id }: Identity & { readonly id: string },
+  members: readonly Each[],
+): Each | undefined {
+  return (
+    members.find((member) => member.peerUrls.some((url) => peerUrls.includes(url))) ??
+    members.find((member) => name !== "" && member.name === name && (name !== "default" || member.id === id))
+  );
+}
+
 /** @throws HostError if the host's settings do not tell */
 export function identityOf({
   address,

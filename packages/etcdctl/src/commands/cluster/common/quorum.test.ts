@@ -3,7 +3,7 @@ import type { View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { viewOf } from "../../../testing/views.ts";
 import { inOrder, requireSameMembers } from "../rolling/checks.ts";
-import { groupWithoutQuorum, reasonsNotToStop } from "./quorum.ts";
+import { reasonsNotToStop } from "./quorum.ts";
 
 const reasons = (view: View, name: string) =>
   reasonsNotToStop(view, view.members.find(({ id }) => id === name)!).join();
@@ -14,6 +14,7 @@ it.each([
   ["another voter is down", viewOf("abc", { c: "down" }), "c does not answer"],
   ["one of five is down", viewOf("abcde", { e: "down" }), "e does not answer"],
   ["another voter lags", viewOf("abc", { c: { isCaughtUp: false } }), "c has not caught up"],
+  ["another voter answers no read", viewOf("abc", { c: { isServing: false } }), "c answers no read"],
   ["another voter has no leader", viewOf("abc", { c: { leader: undefined } }), "c has no leader"],
   ["the others lack their link", viewOf("abc", apart), "b and c are not connected"],
   ["another member is corrupt", viewOf("abc", {}, alarm("CORRUPT")), "CORRUPT"],
@@ -31,21 +32,6 @@ it.each([
   ["no metrics tell the links", viewOf("abc", { b: { peers: undefined }, c: { peers: undefined } }), "a"],
 ])("a member can be spared if %s", (_, view, name) => {
   expect(reasons(view, name)).toBe("");
-});
-
-it.each([
-  ["the stopped ones, and not the survivor", { a: { leader: undefined }, b: "down", c: "down" }, "a", "bc"],
-  [
-    "a silent process too, if the others leave it no quorum",
-    { a: { leader: undefined }, b: "down", c: "down" },
-    "ab",
-    "bc",
-  ],
-  ["no silent processes that may be a quorum", { a: { leader: undefined }, b: "down", c: "down" }, "abc", ""],
-  ["all, if each says that it has no leader", { a: {}, b: {}, c: {} }, "abc", "abc"],
-] as const)("without a leader, a restart takes %s", (_, changes, running, group) => {
-  const listed = [..."abc"].map((id) => ({ id, isLearner: false, isRunning: running.includes(id) }));
-  expect(groupWithoutQuorum(viewOf("abc", changes), listed, 3).map(({ id }) => id)).toEqual([...group]);
 });
 
 it("a member that is down goes first, and the leader last", () => {

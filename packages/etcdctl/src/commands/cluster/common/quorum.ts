@@ -1,6 +1,6 @@
-// Whether the cluster keeps its quorum without a member, and which members to start if it has no quorum.
+// Whether the cluster keeps its quorum without a member.
 import { quorumOf } from "../../../members/members.ts";
-import type { MemberView, View } from "../../../agent/view.ts";
+import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
 
 /** With fewer, stopping one costs the quorum. */
 export const VOTERS_MIN = 3;
@@ -10,7 +10,7 @@ export const SETTLE_WAIT_MS = 30_000;
 export const titleOf = ({ id, name }: Pick<MemberView, "id" | "name">): string => name || id;
 export const votersOf = ({ members }: Pick<View, "members">): MemberView[] =>
   members.filter(({ isLearner }) => !isLearner);
-export const serves = ({ status }: MemberView): boolean => status?.leader !== undefined;
+export const knowsLeader = ({ status }: Pick<MemberView, "status">): boolean => status?.leader !== undefined;
 
 /** A majority of the voters answers, and none of them leads. */
 export const mayBeElecting = (view: View): boolean =>
@@ -25,6 +25,14 @@ function areLinked(a: MemberView, b: MemberView): boolean | undefined {
 export const isConnected = (view: View, member: MemberView): boolean =>
   view.members.some((other) => other.status?.peers?.includes(member.id));
 
+/** Returns the end of a sentence about the member; undefined if it serves. */
+export function reasonNotServing({ leader, isCaughtUp, isServing, isDefragmenting }: MemberStatus): string | undefined {
+  if (leader === undefined) return "has no leader";
+  if (isDefragmenting) return "is being defragmented";
+  if (!isCaughtUp) return "has not caught up";
+  return isServing ? undefined : "answers no read";
+}
+
 function stateText(view: View, voter: MemberView): string | undefined {
   const title = `voter ${titleOf(voter)}`;
   if (!voter.status) {
@@ -33,8 +41,8 @@ function stateText(view: View, voter: MemberView): string | undefined {
       : "";
     return `${title} ${voter.silence}${advice}`;
   }
-  if (!serves(voter)) return `${title} has no leader`;
-  return voter.status.isCaughtUp ? undefined : `${title} has not caught up`;
+  const reason = reasonNotServing(voter.status);
+  return reason && `${title} ${reason}`;
 }
 
 /** Returns why the others might have no quorum without this member. Any reason counts, even if a majority is left. */
@@ -44,7 +52,7 @@ export function reasonsNotToStop(view: View, member: MemberView): string[] {
   const others = voters.filter(({ id }) => id !== member.id);
   const sound = others.filter((voter) => stateText(view, voter) === undefined);
   // Stopping a member that is already down is safe if the healthy voters form a quorum.
-  const isOut = !serves(member) && sound.length >= quorumOf(voters.length);
+  const isOut = !knowsLeader(member) && sound.length >= quorumOf(voters.length);
   const states = isOut ? [] : others.flatMap((voter) => stateText(view, voter) ?? []);
 
   const links = sound.flatMap((a, i) =>
@@ -64,31 +72,5 @@ export function reasonsNotToStop(view: View, member: MemberView): string[] {
 
 export const haveUnknownLinks = (view: View): boolean =>
   votersOf(view).some((a) =>
-    votersOf(view).some((b) => a !== b && serves(a) && serves(b) && areLinked(a, b) === undefined),
+    votersOf(view).some((b) => a !== b && knowsLeader(a) && knowsLeader(b) && areLinked(a, b) === undefined),
   );
-
-export interface Listed {
-  readonly id: string;
-  readonly isLearner: boolean;
-  /** Its process runs. */
-  readonly isRunning: boolean;
-}
-
-/**
- * Returns the listed members to start together, when no member that answers has a leader. A process that does not answer may be part of
- * a quorum that is only out of reach, so it is among them only if the others leave too few for one.
- */
-export function groupWithoutQuorum<Each extends Listed>(
-  view: View,
-  listed: readonly Each[],
-  voterCount: number,
-): Each[] {
-  const answers = ({ id }: Listed): boolean => view.members.some((member) => member.id === id && member.status);
-  const stopped = listed.filter(({ isRunning }) => !isRunning);
-  const out =
-    votersOf(view).filter(({ status }) => status).length + stopped.filter(({ isLearner }) => !isLearner).length;
-  if (voterCount - out >= quorumOf(voterCount)) return stopped;
-
-  const down = listed.filter((each) => !answers(each));
-  return down.length > 0 ? down : [...listed];
-}

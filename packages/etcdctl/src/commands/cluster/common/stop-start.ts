@@ -9,7 +9,7 @@ import type { Session } from "../../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import { dependentsOf, inactiveOf, namesOf, startUnits, type Unit } from "../../../hosts/systemd.ts";
 import { isPatroni } from "../../../hosts/patroni.ts";
-import { serves } from "./quorum.ts";
+import { reasonNotServing } from "./quorum.ts";
 import { requireLogin } from "./members.ts";
 
 /** For a member, its API server and its other units, each. */
@@ -159,8 +159,7 @@ export async function awaitServing(
     onView(view);
     member = view.members.find(({ id }) => id === started.id);
     if (!member?.status) return member?.silence ?? `does not answer ${access.location}`;
-    if (!serves(member) || member.status.leader !== view.leader) return "has no leader";
-    return member.status.isCaughtUp ? undefined : "has not caught up";
+    return member.status.leader === view.leader ? reasonNotServing(member.status) : "has no leader";
   });
   return member as MemberView;
 }

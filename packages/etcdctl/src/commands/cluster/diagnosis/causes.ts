@@ -9,7 +9,8 @@ import { type Obstacle, stops } from "../../../hosts/obstacles.ts";
 import { lastErrorIn } from "../../../hosts/runner.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import { showUnit, type Unit } from "../../../hosts/systemd.ts";
-import { type FoundCluster, type HostState, isRunning, isServing, type Outage } from "./facts.ts";
+import { knowsLeader } from "../common/quorum.ts";
+import { type FoundCluster, type HostState, isRunning, type Outage } from "./facts.ts";
 import { membersText } from "./report.ts";
 
 /** etcd allocates one segment of its WAL at each start. */
@@ -92,7 +93,7 @@ async function ownObstacles(host: HostState, outage: Outage): Promise<Obstacle[]
   requireUnit(machine);
 
   const peerUrls = cluster.members.length > 1 ? (newPeerUrls ?? machine.data.member?.peerURLs ?? []) : [];
-  const version = status?.version ?? cluster.hosts.find(isServing)?.status?.version;
+  const version = status?.version ?? cluster.hosts.find(knowsLeader)?.status?.version;
   const found = await Promise.all([
     obstaclesInFiles([{ machine, peerUrls }]),
     // The release cannot be checked against damaged data.
@@ -125,7 +126,7 @@ function mountCauses(host: HostState, outage: Outage): Cause[] {
   const cluster = clusterOf(host, outage);
   const isOnlyOrMounted =
     outage.clusters.length === 1 || cluster?.hosts.some(({ missingMounts }) => missingMounts.length === 0);
-  const mayServeCurrentData = Boolean(isServing(host) && cluster?.hasKeys && isOnlyOrMounted);
+  const mayServeCurrentData = Boolean(knowsLeader(host) && cluster?.hasKeys && isOnlyOrMounted);
   return host.missingMounts.map((mount) => ({
     ...missingMountReport(host.machine, mount, mayServeCurrentData),
     host: host.machine.address,
@@ -141,6 +142,7 @@ function stateCauses(
   const texts = [
     failure !== undefined &&
       `etcd on ${host} is running, but ${view?.isLoginRefused ? "refuses the login" : "does not answer"} at ${failure}`,
+    status?.isDefragmenting && `etcd on ${host} is being defragmented, and answers its clients only afterwards.`,
     hasDamagedWal && `The WAL on ${host} is damaged or incomplete, so that member would not start again.`,
     newPeerUrls &&
       `The member list has ${data.member?.peerURLs} for ${host}, but its address has changed to ${newPeerUrls}.`,
@@ -154,8 +156,11 @@ function stateCauses(
 const clusterCauses = ({ clusters }: Outage): Cause[] =>
   clusters.flatMap(({ missing, alarms }) => [
     ...missing.map((each) => {
-      const state = isServing(each) ? "serves" : each.answers ? "is running" : "answers neither them nor this machine";
-      return { text: `The member ${membersText([each])} is on none of the examined hosts, and ${state}.` };
+      const running = each.status?.isServing ? "serves" : "is running";
+      const state = each.answers
+        ? `${running}, but its host was not examined`
+        : "does not answer, and its host was not examined";
+      return { text: `Member ${membersText([each])} ${state}.` };
     }),
     ...alarms.map((alarm) => ({ text: `The alarm ${alarm} is raised.` })),
   ]);

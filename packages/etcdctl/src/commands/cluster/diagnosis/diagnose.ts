@@ -1,16 +1,18 @@
 // Decides what an outage needs. `cluster doctor` words the result, and `cluster recover` and `cluster restart` act on it.
+import { EMPTY_REVISION } from "@etcd-ts/cli";
 import { UnreachableHostError } from "../../../hosts/network.ts";
 import { quorumOf } from "../../../members/members.ts";
 import { toleratesDownVoters } from "../../../members/versions.ts";
 import { idOf } from "../common/members.ts";
 import { clusterIdOf, type SourceRestore } from "../job/record.ts";
 import { isUnfinished, type Job } from "../job/state.ts";
+import { knowsLeader } from "../common/quorum.ts";
 import {
   type FoundCluster,
   type HostState,
   isRunning,
-  isServing,
   type Member,
+  memberFor,
   type MissingMember,
   missingVoters,
   type Outage,
@@ -18,7 +20,7 @@ import {
   standsFor,
   votersIn,
 } from "./facts.ts";
-import { canStart, type Start, startWithLeader, startWithoutLeader } from "./start.ts";
+import { canStart, isAhead, type Start, startWithLeader, startWithoutLeader } from "./start.ts";
 
 export interface Join {
   readonly kind: "join";
@@ -26,6 +28,7 @@ export interface Join {
   readonly host: HostState;
   /** `learner`: it serves, but etcd adds no second learner. `different`: a majority has another hash. */
   readonly reason: "lost" | "learner" | "different" | "damaged WAL";
+  readonly replaces: boolean;
 }
 
 export interface Recover {
@@ -59,11 +62,13 @@ export type Diagnosis =
   /** A recovery was cut off while it exchanged the data directory of its source. */
   | { readonly kind: "restore source"; readonly host: HostState; readonly restore: SourceRestore }
   | { readonly kind: "finish restore"; readonly job: Job }
+  /** They name a leader, but do not serve. */
+  | { readonly kind: "stalled"; readonly hosts: readonly HostState[]; readonly members: readonly MissingMember[] }
   | { readonly kind: "election" | "no keys" }
   /** Hosts or members that were not examined decide what to do. */
   | {
       readonly kind: "unexamined";
-      readonly reason: "may have keys" | "still running" | "serve less" | "down" | "not checked";
+      readonly reason: "may have keys" | "still running" | "behind" | "down" | "not checked";
       readonly members: readonly MissingMember[];
     };
 
@@ -72,22 +77,35 @@ export interface Choice {
   readonly next: Diagnosis;
 }
 
-/** Returns the member that a join of this host replaces. Its settings decide, because its data may be another's. */
-const memberFor = ({ members }: FoundCluster, { machine }: HostState): Member | undefined =>
-  members.find((member) => standsFor({ ...machine, data: { ...machine.data, member: undefined } }, member));
+/** Returns whether the join must be told to give up that member, or which of the members that answer to copy. */
+function needsReplace({ cluster, host, reason }: Omit<Join, "replaces">, outage: Outage): boolean {
+  // An etcd that has started without settings is a cluster of one, which a join recognizes by itself.
+  const isInOtherCluster = (each: HostState): boolean =>
+    isRunning(each) && !canStart(each, cluster) && (each !== host || each.machine.data.members.length > 1);
+  const isOfEmptyCluster =
+    host.copy?.problem === "damaged" &&
+    cluster.hosts.includes(host) &&
+    cluster.hosts.some(({ status }) => status?.revision === EMPTY_REVISION);
+  const isInUse = reason === "different" || reason === "damaged WAL";
+  return isInUse || isOfEmptyCluster || outage.clusters.length > 1 || outage.hosts.some(isInOtherCluster);
+}
 
 /** Returns the join, or what etcd needs before it accepts one. */
 function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: Join["reason"]): Diagnosis {
-  const old = memberFor(cluster, host);
+  const old = memberFor(host.machine, cluster.members);
   const hostOf = (member: Member): HostState | undefined =>
-    outage.hosts.find((each) => memberFor(cluster, each) === member);
+    outage.hosts.find((each) => memberFor(each.machine, cluster.members) === member);
+  const join = (facts: Pick<Join, "host" | "reason">): Join => {
+    const found = { kind: "join", cluster, ...facts } as const;
+    return { ...found, replaces: needsReplace(found, outage) };
+  };
   const removalOf = (member: Member): Diagnosis => {
     return { kind: "remove", cluster, member, isExamined: hostOf(member) !== undefined };
   };
 
   const statusOf = (member: Member) =>
-    cluster.hosts.find((each) => idOf(each.machine) === member.id && isServing(each))?.status ??
-    cluster.missing.find((each) => each.member.id === member.id && isServing(each))?.status;
+    cluster.hosts.find((each) => idOf(each.machine) === member.id && knowsLeader(each))?.status ??
+    cluster.missing.find((each) => each.member.id === member.id && knowsLeader(each))?.status;
   const others = votersIn(cluster).filter((member) => member !== old);
   const serving = others.flatMap((member) => statusOf(member) ?? []);
   const down = others.filter((member) => !statusOf(member));
@@ -105,21 +123,19 @@ function joinOf(cluster: FoundCluster, outage: Outage, host: HostState, reason: 
     const hasCorruptAlarm = own?.view?.alarms.some(
       ({ alarm, memberId }) => alarm === "CORRUPT" && memberId === learner.id,
     );
-    const canPromote = own !== undefined && cluster.hosts.includes(own) && isServing(own) && !hasCorruptAlarm;
-    return canPromote
-      ? { kind: "join", cluster, host: own, reason: "learner" }
-      : (startWithLeader(cluster) ?? removalOf(learner));
+    const canPromote = own !== undefined && cluster.hosts.includes(own) && knowsLeader(own) && !hasCorruptAlarm;
+    return canPromote ? join({ host: own, reason: "learner" }) : (startWithLeader(cluster) ?? removalOf(learner));
   }
 
   const acceptsDownVoter =
     serving.length >= quorumOf(others.length + 1) && serving.every(({ version }) => toleratesDownVoters(version));
   const obstacle = down.find(hostOf) ?? down[0];
   if (obstacle && !acceptsDownVoter) return startWithLeader(cluster) ?? removalOf(obstacle);
-  return { kind: "join", cluster, host, reason };
+  return join({ host, reason });
 }
 
 /** Returns the hosts whose hashes differ from that of a quorum that agrees. */
-export function hostWithMinorityHash(cluster: FoundCluster): HostState[] {
+export function hostsWithMinorityHash(cluster: FoundCluster): HostState[] {
   const { hosts, differentHashes = [] } = cluster;
   const differingFrom = (id: string): string[] =>
     differentHashes.flatMap((pair) => (pair.includes(id) ? pair.filter((each) => each !== id) : []));
@@ -130,31 +146,26 @@ export function hostWithMinorityHash(cluster: FoundCluster): HostState[] {
   });
 }
 
-/** Hosts that were not examined may have founded another cluster with the old IDs, on empty disks. */
-function peersMayHaveLostData({ missing, hosts, source }: FoundCluster): boolean {
-  const revisions = missing.filter(isServing).map(({ status }) => status?.revision ?? 0);
-  return revisions.length > 0 && !hosts.some(isServing) && Math.max(...revisions) < (source.machine.data.revision ?? 0);
-}
-
 function withLeader(cluster: FoundCluster, outage: Outage): Diagnosis {
   const { hosts, missing, alarms, differentHashes } = cluster;
-  if (peersMayHaveLostData(cluster))
-    return { kind: "unexamined", reason: "serve less", members: missing.filter(isServing) };
+  if (isAhead(cluster)) return { kind: "unexamined", reason: "behind", members: missing.filter(knowsLeader) };
   const moved = hosts.find(({ newPeerUrls }) => newPeerUrls);
   if (moved) return { kind: "new address", cluster, host: moved };
 
   // A host that runs outside the cluster may be taking writes, so it comes first.
-  const lost = outage.hosts.filter((host) => !canStart(host, cluster) || (host.record?.isBlocked && !isServing(host)));
+  const lost = outage.hosts.filter(
+    (host) => !canStart(host, cluster) || (host.record?.isBlocked && !knowsLeader(host)),
+  );
   const foreign = lost.find((host) => isRunning(host) && !hosts.includes(host));
   if (foreign) return joinOf(cluster, outage, foreign, "lost");
   const start = startWithLeader(cluster);
   if (start) return start;
-  const urgent = lost.find((host) => memberFor(cluster, host)?.isLearner === false) ?? lost[0];
+  const urgent = lost.find((host) => memberFor(host.machine, cluster.members)?.isLearner === false) ?? lost[0];
   if (urgent) return joinOf(cluster, outage, urgent, "lost");
 
-  const [inMinority] = hostWithMinorityHash(cluster);
+  const [inMinority] = hostsWithMinorityHash(cluster);
   if (inMinority) return joinOf(cluster, outage, inMinority, "different");
-  const down = missing.filter((each) => !isServing(each));
+  const down = missing.filter((each) => !knowsLeader(each));
   if (alarms.includes("CORRUPT")) {
     if (down.length > 0) return { kind: "unexamined", reason: "down", members: down };
     return { kind: "alarm", cluster, state: differentHashes?.length === 0 ? "resolved" : "undecided" };
@@ -214,7 +225,7 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
     canStart(host, cluster) && votersIn(cluster).some(({ id }) => id === idOf(host.machine));
   const recorded = outage.hosts.filter((host) => restoreOf(host, cluster) && host.record?.planned?.role !== "learner");
   // A learner that an interrupted join has left must be promoted before another can be added.
-  const isAdded = (host: HostState): number => Number(memberFor(cluster, host) !== undefined);
+  const isAdded = (host: HostState): number => Number(memberFor(host.machine, cluster.members) !== undefined);
   // A repeated run may list further hosts. If they had keys, this would be a split brain.
   const further = outage.hosts.filter(
     (host) => !restoreOf(host, cluster) && !host.record?.isBlocked && !host.readError,
@@ -225,7 +236,7 @@ function finishRecovery(cluster: FoundCluster, outage: Outage): Diagnosis {
   const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
   const isUnstarted = cluster.members.length === 1 && recorded.some((host) => isVoter(host) && host.record?.isBlocked);
   const doAllVotersServe = votersIn(cluster).every(({ id }) =>
-    cluster.hosts.some((host) => isServing(host) && idOf(host.machine) === id),
+    cluster.hosts.some((host) => knowsLeader(host) && idOf(host.machine) === id),
   );
   const canJoin = doAllVotersServe && toJoin.length > 0 && ["join", "start", "healthy"].includes(next.kind);
   return restore && (isUnstarted || canJoin) ? { kind: "finish recovery", cluster, restore, toJoin } : next;
@@ -266,6 +277,11 @@ export function diagnose(outage: Outage): Diagnosis {
   }
 
   const [cluster] = clusters;
+  // A disk that stalls usually comes back, with all its data.
+  const stalled = cluster?.hosts.filter(({ isStalled }) => isStalled) ?? [];
+  const members = cluster?.missing.filter(({ isStalled }) => isStalled) ?? [];
+  if (stalled.length + members.length > 0) return { kind: "stalled", hosts: stalled, members };
+
   if (cluster && cluster === recovered) return finishRecovery(cluster, outage);
   // A join keeps whatever a stopped host has, but an empty cluster must not pass for the one that is missing.
   const unreadable = hosts.filter((host) => host.readError && (isRunning(host) || !cluster?.hasKeys));

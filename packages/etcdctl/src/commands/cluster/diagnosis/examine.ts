@@ -15,7 +15,6 @@ import {
   type FoundCluster,
   type HostState,
   isRunning,
-  isServing,
   type Member,
   type MissingMember,
   type Outage,
@@ -23,10 +22,12 @@ import {
 } from "./facts.ts";
 import { mayBeEdited } from "../../../hosts/systemd.ts";
 import { isLoopback } from "../../../members/member-urls.ts";
-import { serves, votersOf } from "../common/quorum.ts";
+import { knowsLeader, votersOf } from "../common/quorum.ts";
 
 /** Several election timeouts of etcd's default. */
 const ELECTION_WAIT_MS = 5_000;
+/** Time for three reads to fail by etcd's default timeout. */
+const STALL_WAIT_MS = 12_000;
 
 type MemberReply = Pick<HostState, "machine" | "view" | "status" | "hasDamagedWal">;
 
@@ -40,7 +41,7 @@ const memberFrom = ({ id, name, isLearner, peerUrls, clientUrls }: MemberView): 
 
 /** A learner starts no election, so it keeps naming a leader that is gone. */
 function statusIn(view: View, member: MemberView | undefined): MemberStatus | undefined {
-  const isStale = member?.isLearner && !votersOf(view).some(serves);
+  const isStale = member?.isLearner && !votersOf(view).some(knowsLeader);
   return member?.status && isStale ? { ...member.status, leader: undefined } : member?.status;
 }
 
@@ -56,19 +57,38 @@ async function askMember({ access }: Inventory, machine: Machine): Promise<Membe
   return { machine: { ...machine, data }, view, status: own.status, hasDamagedWal: true };
 }
 
-/** An election is no outage, so this waits for it if a quorum of one cluster answers. */
-function askMembers(session: Session, inventory: Inventory): Promise<MemberReply[]> {
-  const isElecting = ({ view, status }: MemberReply): boolean => {
-    const voters = view ? votersOf(view) : [];
-    const leaders = voters.flatMap((each) => (each.status ? [each.status.leader] : []));
-    const isSettled = status?.leader !== undefined && leaders.every((leader) => leader === status.leader);
-    return status !== undefined && 2 * leaders.length > voters.length && !isSettled;
+const isElecting = ({ view, status }: MemberReply): boolean => {
+  const voters = view ? votersOf(view) : [];
+  const leaders = voters.flatMap((each) => (each.status ? [each.status.leader] : []));
+  const isSettled = status?.leader !== undefined && leaders.every((leader) => leader === status.leader);
+  return status !== undefined && 2 * leaders.length > voters.length && !isSettled;
+};
+
+/** Returns the endpoints of the members that name a leader, but neither serve nor are being defragmented. */
+function silentEndpoints({ view }: MemberReply): string[] {
+  const statuses = view?.members.flatMap((member) => statusIn(view, member) ?? []) ?? [];
+  return statuses.flatMap((each) => (each.leader && !each.isServing && !each.isDefragmenting ? each.endpoint : []));
+}
+
+/** Neither an election nor a busy member is an outage, so this looks again. Also returns the endpoints that never serve. */
+async function askMembers(session: Session, inventory: Inventory) {
+  const startMs = session.context.io.now();
+  let stalled: ReadonlySet<string> | undefined;
+  const look = async (): Promise<MemberReply[]> => {
+    const replies = await onAll(inventory.machines, (machine) => askMember(inventory, machine));
+    const silent = new Set(replies.flatMap(silentEndpoints));
+    stalled = stalled?.intersection(silent) ?? silent;
+    return replies;
   };
-  return session.wait(
-    () => onAll(inventory.machines, (machine) => askMember(inventory, machine)),
-    (replies) => replies.some(isElecting) && "an election",
-    { timeoutMs: ELECTION_WAIT_MS },
-  );
+  const awaited = (replies: readonly MemberReply[]): string | false => {
+    if (stalled?.size) return `a read from ${[...stalled].join(", ")}`;
+    return session.context.io.now() - startMs < ELECTION_WAIT_MS && replies.some(isElecting) && "an election";
+  };
+  const replies = await session.wait(look, awaited, { timeoutMs: STALL_WAIT_MS });
+  return {
+    replies,
+    isStalled: (status: MemberStatus | undefined): boolean => stalled?.has(status?.endpoint ?? "") === true,
+  };
 }
 
 /** Members that serve one revision at one raft index under one leader need no comparison, which would read their whole WALs. */
@@ -82,7 +102,7 @@ function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefi
       status?.raftIndex,
       view?.members.map(({ id }) => id).sort(),
     ]);
-  if (!first?.view || !first.status || !isServing(first)) return undefined;
+  if (!first?.view || !first.status || !knowsLeader(first)) return undefined;
   const ids = new Set(replies.map(({ machine }) => idOf(machine)));
   if (ids.size < replies.length || replies.some((each) => stateOf(each) !== stateOf(first))) return undefined;
 
@@ -103,7 +123,7 @@ function asOneCluster(replies: readonly MemberReply[]): ComparedCluster | undefi
 function splitAtOutdatedLeader(cluster: ComparedCluster, traced: readonly MemberReply[]): ComparedCluster[] {
   const machineAt = (at: number): Machine => (traced[at] as MemberReply).machine;
   const behind = cluster.copies.filter(
-    ({ at, problem, isUnproven }) => problem === "outdated" || (isUnproven && isServing(traced[at] as MemberReply)),
+    ({ at, problem, isUnproven }) => problem === "outdated" || (isUnproven && knowsLeader(traced[at] as MemberReply)),
   );
   const stopped = cluster.copies.map(({ at }) => machineAt(at).data).filter(({ isRunning }) => !isRunning);
   const isSourceStopped = !machineAt(cluster.source).data.isRunning;
@@ -165,7 +185,7 @@ async function findMissing(
   { machines, access }: Inventory,
   { id, members }: Pick<FoundCluster, "id" | "members">,
   own: readonly MemberReply[],
-): Promise<MissingMember[]> {
+): Promise<Omit<MissingMember, "isStalled">[]> {
   const missing = members.filter((member) => !machines.some((machine) => standsFor(machine, member)));
   if (missing.length === 0) return [];
   const urls = missing.flatMap(({ peerURLs }) => peerURLs);
@@ -174,7 +194,7 @@ async function findMissing(
     access.viewFromHere(missing.flatMap(({ clientURLs }) => clientURLs)),
   ]);
   const views = [far, ...own.map(({ view }) => view)].filter((view) => view?.clusterId === id);
-  return missing.map((member): MissingMember => {
+  return missing.map((member) => {
     const status = views.flatMap(
       (view) =>
         (view &&
@@ -204,13 +224,13 @@ export async function examineOutage(
   inventory: Inventory,
   unexamined: readonly Unreached[] = [],
 ): Promise<Outage> {
-  const replies = await askMembers(session, inventory);
+  const { replies, isStalled } = await askMembers(session, inventory);
   const { traced, clusters: compared, traces } = await compare(session, replies);
   const repliesIn = ({ copies }: ComparedCluster): MemberReply[] =>
     replies.filter((reply) => copies.some(({ at }) => traced[at] === reply));
   /** A member that serves has a newer list than any directory. */
   const viewOf = (cluster: ComparedCluster): View | undefined => {
-    const serving = repliesIn(cluster).filter(isServing);
+    const serving = repliesIn(cluster).filter(knowsLeader);
     return (serving.find(({ machine, status }) => status?.leader === idOf(machine)) ?? serving[0])?.view;
   };
   const membersOf = (cluster: ComparedCluster): readonly Member[] =>
@@ -221,9 +241,10 @@ export async function examineOutage(
     const cluster = compared.find((each) => repliesIn(each).includes(reply));
     const members = cluster ? membersOf(cluster) : [];
     // The only member needs its peer URL just for another host to join it.
-    const hasPeers = members.length > 1 || (isServing(reply) && replies.length > 1);
+    const hasPeers = members.length > 1 || (knowsLeader(reply) && replies.length > 1);
     return {
       ...reply,
+      isStalled: isStalled(reply.status),
       copy: cluster?.copies.find(({ at }) => traced[at] === reply),
       readError: traces[i] instanceof HostError ? traces[i] : undefined,
       missingMounts: await missingMountsOn(machine),
@@ -239,7 +260,8 @@ export async function examineOutage(
     const { id, hasKeys, base } = cluster;
     const members = membersOf(cluster);
     const own = hosts.filter(({ copy }) => copy !== undefined && cluster.copies.includes(copy));
-    const missing = await findMissing(inventory, { id, members }, own);
+    const unlisted = await findMissing(inventory, { id, members }, own);
+    const missing = unlisted.map((each) => ({ ...each, isStalled: isStalled(each.status) }));
     // A member may follow the leader of another history that has the same IDs.
     const isForeign = (leader: string): boolean =>
       !own.some((each) => idOf(each.machine) === leader) &&

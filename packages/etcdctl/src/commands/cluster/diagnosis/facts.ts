@@ -5,6 +5,7 @@ import type { MemberStatus, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Unreached } from "../../../hosts/session.ts";
 import type { HostError } from "../../../hosts/steps.ts";
+import { idOf, memberReplacedBy } from "../common/members.ts";
 import type { JobRecord } from "../job/record.ts";
 import type { Job } from "../job/state.ts";
 
@@ -15,6 +16,8 @@ export interface HostState {
   /** What its own member answers. */
   readonly view: View | undefined;
   readonly status: MemberStatus | undefined;
+  /** It names a leader, but has not served at any of several looks. */
+  readonly isStalled: boolean;
   /** Undefined if it has no data, or if that cannot be read. */
   readonly copy: ComparedCopy | undefined;
   readonly readError: HostError | undefined;
@@ -36,6 +39,7 @@ export interface MissingMember {
   /** Its peer URL or its client URL answers a host, or this machine. */
   readonly answers: boolean;
   readonly status: MemberStatus | undefined;
+  readonly isStalled: boolean;
 }
 
 /** The hosts whose raft logs continue each other. Their IDs do not tell, because members on empty disks get the old ones again. */
@@ -62,7 +66,6 @@ export interface Outage {
   readonly job: Job | undefined;
 }
 
-export const isServing = ({ status }: Pick<HostState, "status">): boolean => status?.leader !== undefined;
 export const isRunning = ({ machine }: HostState): boolean => machine.data.isRunning;
 export const revisionOf = ({ status, machine }: HostState): number | undefined =>
   status?.revision ?? machine.data.revision;
@@ -75,15 +78,19 @@ export const missingVoters = ({ missing }: FoundCluster): MissingMember[] =>
 export const hasExitedOnLostEntries = ({ lastLog }: HostState): boolean =>
   /tocommit\(\d+\) is out of range/.test(lastLog);
 
-/** A host stands for a member if it has its data, or would start in its place. */
-export function standsFor({ data, settings }: Machine, { id, name, peerURLs }: Member): boolean {
-  const own = settings.list("initial-advertise-peer-urls");
-  return (
-    data.member?.id === id ||
-    own.some((url) => peerURLs.includes(url)) ||
-    (name !== "default" && name !== "" && name === settings.flag("name"))
+/** Returns the member in whose place the host would start, and which its join replaces. */
+export function memberFor({ settings }: Machine, members: readonly Member[]): Member | undefined {
+  const identity = { name: settings.flag("name"), peerUrls: settings.list("initial-advertise-peer-urls"), id: "" };
+  const found = memberReplacedBy(
+    identity,
+    members.map((member) => ({ ...member, peerUrls: member.peerURLs })),
   );
+  return members.find(({ id }) => id === found?.id);
 }
+
+/** A host stands for a member if it has its data, or would start in its place. */
+export const standsFor = (machine: Machine, member: Member): boolean =>
+  idOf(machine) === member.id || memberFor(machine, [member]) !== undefined;
 
 /** Returns the cluster ID with the term and index of the host's last raft entry; undefined if it has no keys. */
 export function positionOf(host: HostState, { clusters }: Outage): string | undefined {

@@ -1,5 +1,5 @@
 // Words a diagnosis as the next step for the operator, with its command.
-import { commandLine, EMPTY_REVISION, type Report, sentence, terminalText } from "@etcd-ts/cli";
+import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { type Operand, parseOperand } from "../../../hosts/machine.ts";
 import { hostOf } from "../../../members/member-urls.ts";
@@ -7,12 +7,12 @@ import type { HostOptions } from "../common/connect.ts";
 import { idOf } from "../common/members.ts";
 import { heldIn } from "../job/record.ts";
 import { type Job, unlistedHosts } from "../job/state.ts";
-import { type Choice, hostWithMinorityHash, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
+import { type Choice, hostsWithMinorityHash, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
+import { knowsLeader } from "../common/quorum.ts";
 import {
   type FoundCluster,
   type HostState,
   isRunning,
-  isServing,
   machinesOf,
   missingVoters,
   type Outage,
@@ -53,8 +53,15 @@ export const step = (kind: Step["kind"], text: string, command?: Paragraph["comm
 export function doctorCommand({ invocation, operands, outage }: StepContext): string[] {
   const missing = outage.unexamined.length > 0 ? [] : outage.clusters.flatMap((cluster) => cluster.missing);
   const names = [...new Set(missing.map(({ member }) => hostOf(member.peerURLs[0] ?? member.name)))];
+  const isListed = ({ address }: Operand): boolean => operands.some((each) => each.address === address);
+  const peers = machinesOf(outage.hosts).filter((machine) => !isListed(machine));
   const added = names.map((address): Pick<Operand, "text" | "address"> => ({ text: address, address }));
-  return invocation.with({ command: "doctor", hosts: [...operands, ...added] });
+  return invocation.with({ command: "doctor", hosts: [...operands, ...peers, ...added] });
+}
+
+function accessText({ unexamined }: Outage): string {
+  const failed = unexamined.map(({ operand }) => operand.address).join(", ");
+  return failed ? `Fix SSH access to ${failed}, and run:` : "Add the hosts of those members, and run:";
 }
 
 const endpointsOf = ({ hosts, missing, members }: FoundCluster, except: readonly HostState[] = []): string[] => {
@@ -64,26 +71,34 @@ const endpointsOf = ({ hosts, missing, members }: FoundCluster, except: readonly
 };
 
 /** Returns whether the user's endpoints may lead to an etcd of another cluster. */
-const hasStranger = (cluster: FoundCluster, { hosts }: Outage): boolean =>
+const hasForeignMember = (cluster: FoundCluster, { hosts }: Outage): boolean =>
   hosts.some((host) => isRunning(host) && !canStart(host, cluster));
 
 /** Returns a step whose command calls etcd's API. @param text ends where "Run" would follow */
 function callStep(kind: Step["kind"], text: string, cluster: FoundCluster, args: string[], context: StepContext): Step {
   const { access, invocation, outage } = context;
   if (!access.isLocal) return step(kind, `${text} Run ${access.laterLocation}:`, access.text(...args));
-  const isClear = access.hasGivenEndpoints && !hasStranger(cluster, outage);
+  const isClear = access.hasGivenEndpoints && !hasForeignMember(cluster, outage);
   return step(kind, `${text} Run:`, invocation.etcdctl(args, isClear ? undefined : endpointsOf(cluster)));
 }
 
-function startStep(start: Start, { invocation, outage }: StepContext): Step {
-  const { cluster, hosts, toStop, toCopy } = start;
+export const uncomparedText = ({ hosts, uncompared }: Start): string =>
+  `The data on ${addressesOf(hosts.filter((host) => !isRunning(host)))} could not be compared with that of ${membersText(uncompared)}, whose host was not examined.`;
+
+function startStep(start: Start, context: StepContext): Step {
+  const { invocation, outage } = context;
+  const { cluster, hosts, toStop, toCopy, uncompared } = start;
+  if (uncompared.length > 0 && !cluster.hasLeader) {
+    const risk = "If one of them was restored meanwhile, a start could overwrite its writes.";
+    return step("reach", `${uncomparedText(start)} ${risk} ${accessText(outage)}`, doctorCommand(context));
+  }
+
   const listed = outage.hosts.filter((host) => hosts.includes(host) || toStop.includes(host));
   const flags = cluster.hasLeader && toCopy.length > 0 ? ["--keep-copy"] : [];
-  const endpoints = cluster.hasLeader && hasStranger(cluster, outage) ? endpointsOf(cluster) : [];
+  const endpoints = cluster.hasLeader && hasForeignMember(cluster, outage) ? endpointsOf(cluster) : [];
   const explicit = endpoints.length > 0 && { endpoints };
   const command = invocation.with({ command: "restart", hosts: machinesOf(listed), flags, ...explicit });
 
-  const isCompared = !cluster.missing.some(({ answers }) => answers) || cluster.hosts.some(isServing);
   const cure = cluster.hasLeader ? "replace that member with `etcdctl cluster join`" : "use `etcdctl cluster recover`";
   const sentences = [
     `Start etcd again on ${addressesOf(hosts)}.`,
@@ -91,8 +106,8 @@ function startStep(start: Start, { invocation, outage }: StepContext): Step {
       `The command first stops etcd on ${addressesOf(toStop)}, which has lost its data, and could elect a member that lacks writes.`,
     toCopy.length > 0 &&
       `${addressesOf(toCopy)} may have writes that the other members lack, and a start may overwrite those, so the command first copies that data.`,
-    !isCompared && "Its data was not compared with that of the running members, whose hosts were not examined.",
-    toCopy.length === 0 && isCompared && "A start loses nothing.",
+    uncompared.length > 0 && `${uncomparedText(start)} So the command compares their hashes after the start.`,
+    toCopy.length + uncompared.length === 0 && "A start loses nothing.",
     `If etcd exits again, and you cannot fix its error, ${cure}.`,
   ];
   const text = sentences.filter(Boolean).join(" ");
@@ -108,7 +123,7 @@ function startStep(start: Start, { invocation, outage }: StepContext): Step {
   return { kind: "fix", parts: [stops, { text: `${text} Run:`, command }] };
 }
 
-function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepContext): Step {
+function joinStep({ cluster, host, reason, replaces }: Join, { invocation }: StepContext): Step {
   const { address, runner } = host.machine;
   const node = cluster.hosts.find(({ machine }) => machine.runner.stepsToAdd)?.machine;
   if (node && !runner.unit.isLoaded) {
@@ -116,22 +131,9 @@ function joinStep({ cluster, host, reason }: Join, { invocation, outage }: StepC
     return { kind: "join", parts: [{ text, details: node.runner.stepsToAdd?.(node.address) }] };
   }
 
-  // An etcd that has started without settings is a cluster of one, which a join recognizes by itself.
-  const isRival = (each: HostState): boolean =>
-    isRunning(each) && !canStart(each, cluster) && (each !== host || each.machine.data.members.length > 1);
-  const isOfEmptyCluster =
-    host.copy?.problem === "damaged" &&
-    cluster.hosts.includes(host) &&
-    cluster.hosts.some(({ status }) => status?.revision === EMPTY_REVISION);
-  const replaces =
-    isOfEmptyCluster ||
-    reason === "different" ||
-    reason === "damaged WAL" ||
-    outage.clusters.length > 1 ||
-    outage.hosts.some(isRival);
   const explicit = replaces && {
     flags: reason === "learner" ? [] : ["--replace"],
-    endpoints: endpointsOf(cluster, [host, ...hostWithMinorityHash(cluster)]),
+    endpoints: endpointsOf(cluster, [host, ...hostsWithMinorityHash(cluster)]),
   };
   const command = invocation.with({ command: "join", hosts: [host.machine], ...explicit });
 
@@ -174,6 +176,7 @@ function recoverStep({ cluster }: Recover, { invocation, outage }: StepContext):
       `Without a quorum, the member list cannot get the new addresses of ${addressesOf(moved)}. So ${recover}`,
       command,
     );
+  if (outage.clusters.length > 1) return step("recover", `The other hosts join it once you ${recover}`, command);
   const cause =
     cluster.members.length === 1
       ? "The only member cannot start on its data"
@@ -202,12 +205,11 @@ function splitBrainStep(choices: readonly Choice[], context: StepContext): Step 
 function unexaminedStep({ reason, members }: Of<"unexamined">, context: StepContext): Step {
   const { outage } = context;
   const names = membersText(members);
-  const failed = outage.unexamined.map(({ operand }) => operand.address).join(", ");
-  const access = failed ? `Fix SSH access to ${failed}, and run:` : "Add the hosts of those members, and run:";
+  const access = accessText(outage);
   const texts: Readonly<Record<typeof reason, string>> = {
     "may have keys": `The newest data may be on a host that was not examined. If all disks are gone for good, restore a backup with \`etcdctl cluster restore\`. Otherwise: ${access}`,
     "still running": `${names} is still running, and may have newer data. Check its peer connectivity. ${access}`,
-    "serve less": `${names} are behind these hosts, so they may have been restored, or have lost their data. ${access}`,
+    behind: `${names} are behind these hosts, so they may have been restored, or have lost their data. ${access}`,
     down: `The cluster serves without ${names}. If that host is gone for good, run \`etcdctl cluster join\` on its replacement. Otherwise bring it back, and run:`,
     "not checked": `All members serve, but not all hosts were examined. ${access}`,
   };
@@ -283,7 +285,7 @@ function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
       return step(
         "none",
         `${operands.length === 1 ? "The member serves" : "All members serve"}, and the settings and certificates allow a restart. ` +
-          "The database of a running member is not checked for damage. For that, save a snapshot of it, and run `etcdutl verify` on that.",
+          "The database of a running member is not checked: `etcdctl doctor --hashes` compares the members' data, and `etcdutl verify` finds damage in a snapshot.",
       );
     case "start":
       return startStep(diagnosis, context);
@@ -330,6 +332,15 @@ function stepOf(diagnosis: Diagnosis, context: StepContext): Step {
         `etcd on ${addressesOf(diagnosis.hosts)} has refused the login, so its state is unknown. Give a valid --user and its password:`,
         invocation.with({ globalFlags: ["--user=root"] }),
       );
+    case "stalled": {
+      const places = [addressesOf(diagnosis.hosts), membersText(diagnosis.members)].filter(Boolean).join(", ");
+      return step(
+        "fix",
+        `etcd on ${places} has a leader, but does not serve. Its disk may be stalled, so look at it with \`iostat -x 1\` and \`dmesg\`. ` +
+          "The member needs no recovery, and serves again when its disk does, or when it has caught up. Then run:",
+        doctorCommand(context),
+      );
+    }
     case "election":
       return step(
         "fix",

@@ -1,7 +1,8 @@
 // The table of hosts, as `cluster doctor` and `cluster recover` print it.
 import { alignColumns, humanBytes, type Report, table } from "@etcd-ts/cli";
 import { idOf } from "../common/members.ts";
-import { type HostState, isServing, type MissingMember, type Outage, revisionOf } from "./facts.ts";
+import { knowsLeader } from "../common/quorum.ts";
+import { type HostState, type MissingMember, type Outage, revisionOf } from "./facts.ts";
 
 /** A text, with the command or the lines that follow it. */
 export interface Paragraph {
@@ -14,7 +15,16 @@ export interface Paragraph {
 export interface Row {
   readonly host: string;
   readonly member?: string | undefined;
-  readonly state: "leads" | "serves" | "no leader" | "silent" | "runs" | "stopped" | "unreachable" | "unknown";
+  readonly state:
+    | "leads"
+    | "serves"
+    | "stalled"
+    | "no leader"
+    | "silent"
+    | "runs"
+    | "stopped"
+    | "unreachable"
+    | "unknown";
   readonly release?: string | undefined;
   readonly revision?: number | undefined;
   /** `intact` is known only of a stopped member. */
@@ -30,7 +40,8 @@ export const membersText = (members: readonly Pick<MissingMember, "member">[]): 
 
 function stateOf(host: HostState): Row["state"] {
   const { machine, status, view } = host;
-  if (isServing(host)) return status?.leader === idOf(machine) ? "leads" : "serves";
+  if (host.isStalled) return "stalled";
+  if (knowsLeader(host)) return status?.leader === idOf(machine) ? "leads" : "serves";
   if (status) return "no leader";
   if (!machine.data.isRunning) return "stopped";
   return view?.isLoginRefused ? "runs" : "silent";
@@ -42,7 +53,7 @@ function dataOf(host: HostState, { clusters }: Outage): string | undefined {
   if (host.missingMounts.length > 0) return "not mounted";
   if (readError) return undefined;
   if (at < 0) return "empty";
-  const problem = copy?.problem === "outdated" && isServing(host) ? undefined : copy?.problem;
+  const problem = copy?.problem === "outdated" && knowsLeader(host) ? undefined : copy?.problem;
   const state = problem ?? (machine.data.isRunning ? "in use" : "intact");
   return clusters.length > 1 ? `${state}, cluster ${at + 1}` : state;
 }

@@ -1,19 +1,21 @@
 // Decides which members may start, and what keeps their election from overwriting acknowledged writes.
 import { quorumOf } from "../../../members/members.ts";
 import { idOf } from "../common/members.ts";
+import { knowsLeader } from "../common/quorum.ts";
 import {
   type FoundCluster,
   type HostState,
   hasExitedOnLostEntries,
   isRunning,
-  isServing,
+  memberFor,
+  type MissingMember,
   missingVoters,
   type Outage,
   standsFor,
   votersIn,
 } from "./facts.ts";
 
-export interface Precautions {
+interface Precautions {
   /** They run without their data, and could elect a member that lacks writes. They stay stopped. */
   readonly toStop: readonly HostState[];
   /** The start may overwrite their data, and nothing shows that another member has it. */
@@ -29,6 +31,8 @@ export interface Start extends Precautions {
   readonly hosts: readonly HostState[];
   /** They run without answering, and are enough for a quorum, so only the operator may stop them together. */
   readonly mayBeServing: boolean;
+  /** They run, and no fact shows that they have the history of the members that start. */
+  readonly uncompared: readonly MissingMember[];
 }
 
 export const hasPrecautions = ({ toStop, toCopy, first }: Precautions): boolean =>
@@ -44,13 +48,13 @@ export function canStart(host: HostState, { hosts, members }: FoundCluster): boo
 
   // Its disk may be a copy of another member's.
   const urls = machine.settings.list("initial-advertise-peer-urls");
-  const named = members.find(({ peerURLs }) => peerURLs.some((url) => urls.includes(url)));
-  if (named && named !== own) return false;
-  return isServing(host) || (!newPeerUrls && (copy?.problem === undefined || copy.problem === "learner"));
+  const named = memberFor(machine, members);
+  if (named && named !== own && named.peerURLs.some((url) => urls.includes(url))) return false;
+  return knowsLeader(host) || (!newPeerUrls && (copy?.problem === undefined || copy.problem === "learner"));
 }
 
 /** Returns the hosts that would vote for a member which lacks writes that they have acknowledged. */
-export function votersWithDataLoss(cluster: FoundCluster, outage: Outage): HostState[] {
+function votersWithDataLoss(cluster: FoundCluster, outage: Outage): HostState[] {
   const hasLostData = (host: HostState): boolean =>
     !cluster.hosts.includes(host) || host.copy?.problem === "outdated" || hasExitedOnLostEntries(host);
   const mayVote = ({ machine }: HostState): boolean => votersIn(cluster).some((voter) => standsFor(machine, voter));
@@ -69,7 +73,7 @@ const startableVoters = (cluster: FoundCluster): HostState[] =>
 const unexaminedRunningCount = (cluster: FoundCluster): number =>
   missingVoters(cluster).filter(({ answers }) => answers).length;
 
-export function precautionsFor(cluster: FoundCluster, outage: Outage): Precautions {
+function precautionsFor(cluster: FoundCluster, outage: Outage): Precautions {
   const voters = startableVoters(cluster);
   const [longest] = voters;
   const needed = quorumOf(votersIn(cluster).length) - unexaminedRunningCount(cluster);
@@ -98,18 +102,36 @@ export function startWithoutLeader(cluster: FoundCluster, outage: Outage): Start
   // Those that run may only be waiting for the others, and the cluster could not do without them afterwards.
   const hosts = stopped.length > 0 && !hasPrecautions(precautions) ? stopped : startable;
   const mayBeServing = hosts.some(isRunning) && unresponsive.length + unexaminedRunningCount(cluster) >= quorum;
-  return { kind: "start", cluster, hosts, mayBeServing, ...precautions };
+  const uncompared = stopped.length > 0 ? cluster.missing.filter(({ answers }) => answers) : [];
+  return { kind: "start", cluster, hosts, mayBeServing, uncompared, ...precautions };
+}
+
+/** Returns the start of these hosts beside a leader. */
+export function startBesideLeader(cluster: FoundCluster, hosts: readonly HostState[]): Start {
+  // The leader overwrites whatever differs. `isUnproven` compares each copy with the newest, which may be stopped.
+  const isLeaderProven = cluster.hosts.every((host) => !knowsLeader(host) || !host.copy?.isUnproven);
+  const toCopy = hosts.filter(({ copy }) => copy?.isUnproven || !isLeaderProven);
+  const uncompared = cluster.hosts.some(knowsLeader) ? [] : cluster.missing.filter(knowsLeader);
+  return { kind: "start", cluster, hosts, toStop: [], toCopy, first: [], mayBeServing: false, uncompared };
 }
 
 /** Returns undefined if no member waits for a start. */
 export function startWithLeader(cluster: FoundCluster): Start | undefined {
-  const idle = cluster.hosts.filter((host) => canStart(host, cluster) && !isServing(host) && !host.record?.isBlocked);
+  const idle = cluster.hosts.filter((host) => canStart(host, cluster) && !knowsLeader(host) && !host.record?.isBlocked);
   const stopped = idle.filter((host) => !isRunning(host));
-  const hosts = stopped.length > 0 ? stopped : idle;
-  if (hosts.length === 0) return undefined;
+  return idle.length > 0 ? startBesideLeader(cluster, stopped.length > 0 ? stopped : idle) : undefined;
+}
 
-  // The leader overwrites whatever differs. `isUnproven` compares each copy with the newest, which may be stopped.
-  const isLeaderProven = cluster.hosts.every((host) => !isServing(host) || !host.copy?.isUnproven);
-  const toCopy = hosts.filter(({ copy }) => copy?.isUnproven || !isLeaderProven);
-  return { kind: "start", cluster, hosts, toStop: [], toCopy, first: [], mayBeServing: false };
+/**
+ * Returns whether a host has more than the members that have a leader, whose hosts were not examined. Those may have been
+ * restored, or have lost their data. In one history, only uncommitted entries of an earlier term can reach further.
+ */
+export function isAhead({ hosts, missing }: FoundCluster): boolean {
+  const statuses = missing.filter(knowsLeader).flatMap(({ status }) => status ?? []);
+  const highest = (field: "revision" | "raftTerm" | "raftIndex"): number =>
+    Math.max(...statuses.map((status) => status[field]));
+  const hasMore = ({ machine, copy }: HostState): boolean =>
+    (copy && (copy.lastTerm - highest("raftTerm") || copy.lastIndex - highest("raftIndex")) > 0) ||
+    (machine.data.revision ?? 0) > highest("revision");
+  return statuses.length > 0 && !hosts.some(knowsLeader) && hosts.some(hasMore);
 }

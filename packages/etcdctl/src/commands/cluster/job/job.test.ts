@@ -157,6 +157,13 @@ describe.each([
   });
 });
 
+it("a recovery names a disk that is too full for its record, and stops no member", async () => {
+  wipe("bc");
+  Object.assign(host("c"), { failing: /json\.new|"\$1\.new"/, freeKb: 0 });
+  const { exit, err } = await cluster.run("recover a b c");
+  expect([exit, err, withActive("etcd")]).toEqual([1, expect.stringMatching(/c:\S+, because that disk is full/), "a"]);
+});
+
 describe("after the first exchange", () => {
   async function exchangeOnlyA(): Promise<void> {
     each("bc", (name) => Object.assign(host(name), { failing: EXCHANGE }));

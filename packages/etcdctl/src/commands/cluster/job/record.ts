@@ -4,10 +4,11 @@ import { sentence } from "@etcd-ts/cli";
 import type { PlanAnswer } from "@etcd-ts/cli/operations";
 import type { SavedHostFacts } from "../../../hosts/examine.ts";
 import { answerOf } from "../../../hosts/execute.ts";
+import { freeBytesOn } from "../../../hosts/free-space.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import { type Host, shell } from "../../../hosts/network.ts";
 import { isBlockedBy } from "../../../hosts/start-block.ts";
-import { HostError } from "../../../hosts/steps.ts";
+import { HostError, orHostError } from "../../../hosts/steps.ts";
 import { WORK } from "./snapshot-copy.ts";
 
 /** The units of one host that a job stops. */
@@ -185,7 +186,17 @@ export async function requireOwnRecord(machine: Machine): Promise<void> {
 export async function saveRecord(machine: Pick<Machine, "host" | "dataDir">, record: JobRecord): Promise<void> {
   const file = recordFileOf(machine);
   const program = `mkdir -pm 700 "$2" && printf '%s\\n' "$3" >"$1.new" && sync "$1.new" && mv "$1.new" "$1" && sync "$2"`;
-  await machine.host.must(shell(program, file, WORK, JSON.stringify(record)), `cannot write ${file}`);
+  const { host } = machine;
+  const error = await orHostError(
+    host.must(shell(program, file, WORK, JSON.stringify(record)), `cannot write ${file}`),
+  );
+  if (!(error instanceof HostError)) return;
+  // The shell calls a full disk an I/O error.
+  if ((await orHostError(freeBytesOn(host, WORK))) !== 0) throw error;
+  throw new HostError(
+    `cannot write ${host.address}:${file}, because that disk is full`,
+    sentence("Free some space there, and repeat this command."),
+  );
 }
 
 export async function removeRecord(machine: Machine): Promise<void> {

@@ -19,7 +19,7 @@ import {
 } from "./plan.ts";
 import type { Examined, JoinTarget, StepTexts } from "./target.ts";
 import { awaitServing, awaitWhileRunning, type Watched } from "../common/stop-start.ts";
-import { mayBeElecting, SETTLE_WAIT_MS, serves, titleOf } from "../common/quorum.ts";
+import { mayBeElecting, SETTLE_WAIT_MS, knowsLeader, titleOf } from "../common/quorum.ts";
 
 const UNCHANGED = sentence("Nothing was changed.");
 /** A snapshot is of no use if the leader or the members change while it is taken. */
@@ -138,7 +138,9 @@ class Join {
     const { view, plan } = this.#decision;
     const { old, name, step } = plan;
     const isOldLeft =
-      old && serves(old) && (await target.access.view()).members.some((each) => each.id === old.id && serves(each));
+      old &&
+      knowsLeader(old) &&
+      (await target.access.view()).members.some((each) => each.id === old.id && knowsLeader(each));
     if (step !== "add" || isOldLeft)
       throw new HostError(`${name} still answers, although etcd on ${address} has stopped`);
     session.say(sentence(`${old ? `Removing the member ${old.id}, and adding` : "Adding"} ${name} as a learner`));

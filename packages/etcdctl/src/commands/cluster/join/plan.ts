@@ -6,8 +6,16 @@ import type { MemberView, View } from "../../../agent/view.ts";
 import type { Machine } from "../../../hosts/machine.ts";
 import type { Obstacle } from "../../../hosts/obstacles.ts";
 import { HostError } from "../../../hosts/steps.ts";
-import { endpointErrors, type Identity, identityOf, idOf, memberOf, requireLogin } from "../common/members.ts";
-import { isConnected, serves, titleOf, votersOf } from "../common/quorum.ts";
+import {
+  endpointErrors,
+  type Identity,
+  identityOf,
+  memberReplacedBy,
+  idOf,
+  memberOf,
+  requireLogin,
+} from "../common/members.ts";
+import { isConnected, knowsLeader, titleOf, votersOf } from "../common/quorum.ts";
 
 const SEE_DOCTOR =
   "`etcdctl cluster doctor` on all hosts compares the clusters, and prints the command that keeps each one.";
@@ -59,7 +67,7 @@ export function sourcesOf(view: View, old: MemberView | undefined, trusted: read
     2 * Number(!trusted.includes(member.status?.endpoint ?? "")) +
     Number(member.id === view.leader);
   return votersOf(view)
-    .filter((member) => serves(member) && member.id !== old?.id)
+    .filter((member) => knowsLeader(member) && member.id !== old?.id)
     .sort((a, b) => rankOf(a) - rankOf(b));
 }
 
@@ -126,23 +134,24 @@ export function planJoin(view: View, given: Candidate, choices: JoinChoices): Jo
   requireLogin(view);
   requireOneCluster(view, machine, choices);
   const { name, peerUrls } = identityOf(machine);
-  // The data comes last, because a disk may be a copy of another member's.
-  const old =
-    view.members.find((member) => member.peerUrls.some((url) => peerUrls.includes(url))) ??
-    view.members.find((member) => member.name === name && (name !== "default" || member.id === idOf(machine)));
+  const old = memberReplacedBy({ name, peerUrls, id: idOf(machine) }, view.members);
   const plan = { name, peerUrls, old };
 
   const isOwn = old?.id === idOf(machine) && data.isRunning && !view.foreignMembers.some(({ id }) => id === old.id);
   const isGivenUp = choices.replaces || hasCorruptAlarm(view, old);
   if (isOwn && old.isLearner && !isGivenUp) return { ...plan, step: "promote" };
-  const isHealthy = isOwn && serves(old) && old.status?.leader === view.leader && !isGivenUp;
-  if (isHealthy && !machine.hasNoVote) return { ...plan, step: "nothing" };
+  const isHealthy = isOwn && knowsLeader(old) && old.status?.leader === view.leader && !isGivenUp;
+  if (isHealthy && !machine.hasNoVote) {
+    if (old.status?.isServing) return { ...plan, step: "nothing" };
+    const advice = sentence("It may be busy, or its disk may be stalled. To replace it anyway, stop it first.");
+    throw new HostError(`${titleOf(old)} is a voter already, but answers no read`, advice);
+  }
 
   // With --replace, the join checks after the stop that the old member was this host's.
   const suspects =
     choices.replaces && data.isRunning ? [] : [old, data.isRunning ? memberOf(view, machine) : undefined];
   const live = suspects.find(
-    (member) => member && !(isOwn && member.status) && (serves(member) || isConnected(view, member)),
+    (member) => member && !(isOwn && member.status) && (knowsLeader(member) || isConnected(view, member)),
   );
   if (live) {
     throw new HostError(

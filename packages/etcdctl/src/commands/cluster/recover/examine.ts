@@ -6,9 +6,10 @@ import type { Session, Unreached } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { connectHosts, type HostOptions, type Inventory } from "../common/connect.ts";
 import { identityOf, idOf } from "../common/members.ts";
+import { knowsLeader } from "../common/quorum.ts";
 import { type Diagnosis, diagnose, type Recover, recoveryOf } from "../diagnosis/diagnose.ts";
 import { examineOutage } from "../diagnosis/examine.ts";
-import { isServing, machinesOf, type Outage } from "../diagnosis/facts.ts";
+import { machinesOf, type Outage } from "../diagnosis/facts.ts";
 import { nextStep, stepReport } from "../diagnosis/next-step.ts";
 import { addressesOf } from "../diagnosis/report.ts";
 import { recordedFacts } from "../job/record.ts";
@@ -129,8 +130,8 @@ export function decide(examined: Examined, options: RecoverOptions): Decision | 
   const { outage, diagnosis } = examined;
   const { from } = options;
   const [only, second] = outage.clusters;
-  if (only?.hasLeader && !second && outage.hosts.every((host) => only.hosts.includes(host) && isServing(host)))
-    if (diagnosis.kind !== "recover") return undefined;
+  if (only?.hasLeader && !second && outage.hosts.every((host) => only.hosts.includes(host) && knowsLeader(host)))
+    if (diagnosis.kind !== "recover" && diagnosis.kind !== "stalled") return undefined;
 
   const chosen = outage.clusters.find(({ hosts }) => hosts.some(({ machine }) => machine.address === from));
   if (from !== "" && !chosen && only) {
@@ -146,6 +147,9 @@ export function decide(examined: Examined, options: RecoverOptions): Decision | 
   if (next.kind === "recover") return { ...next, objections: objectionsTo(next, outage, options) };
 
   const hasLeader = (chosen ?? (second ? undefined : only))?.hasLeader;
-  const reason = hasLeader ? "the cluster has a leader, so it needs no recovery" : "a recovery is not the next step";
+  const reason =
+    hasLeader && next.kind !== "stalled"
+      ? "the cluster has a leader, so it needs no recovery"
+      : "a recovery is not the next step";
   throw new HostError(reason, doctorsStep(next, examined, options));
 }

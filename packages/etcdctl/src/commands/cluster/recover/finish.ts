@@ -5,7 +5,7 @@ import { reexamine } from "../../../hosts/examine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { HostError, orHostError } from "../../../hosts/steps.ts";
 import { startUnits } from "../../../hosts/systemd.ts";
-import { serves } from "../common/quorum.ts";
+import { knowsLeader } from "../common/quorum.ts";
 import { awaitWhileRunning } from "../common/stop-start.ts";
 import { liftBlocks } from "../job/blocks.ts";
 import { planRestart, type Restart } from "../job/dependents.ts";
@@ -32,7 +32,7 @@ async function reasonToWait(access: ClusterAccess): Promise<string | undefined> 
   await access.chooseRoute();
   const view = await orHostError(access.view());
   if (view instanceof HostError) return `cannot be checked, because this command ${view.message}`;
-  return view.isLoginRefused || view.members.some(serves) ? undefined : `does not answer ${access.location}`;
+  return view.isLoginRefused || view.members.some(knowsLeader) ? undefined : `does not answer ${access.location}`;
 }
 
 export async function startSource(session: Session, restored: Restored): Promise<Serving> {

@@ -1,14 +1,15 @@
 // The checks before a member stops: the cluster must keep its quorum, and the member must be able to start again.
-import { commandLine, type Report, sentence, terminalText } from "@etcd-ts/cli";
+import { type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { isApiServerReady } from "../../../hosts/api-server.ts";
 import type { ClusterAccess } from "../../../hosts/cluster-access.ts";
 import { dataDirIn, reexamine } from "../../../hosts/examine.ts";
 import type { Machine } from "../../../hosts/machine.ts";
-import { editedUnit, obstaclesInFiles, checkDataDirSetting } from "../../../hosts/next-start.ts";
+import { editedUnit, checkDataDirSetting } from "../../../hosts/next-start.ts";
 import { checkObstacles, type Obstacle } from "../../../hosts/obstacles.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
-import { groupWithoutQuorum, reasonsNotToStop, serves, votersOf } from "../common/quorum.ts";
+import type { Inventory } from "../common/connect.ts";
+import { reasonsNotToStop, knowsLeader, votersOf } from "../common/quorum.ts";
 import { idOf, memberOf, endpointErrors } from "../common/members.ts";
 import { obstaclesToRestart } from "../common/preflight.ts";
 
@@ -68,7 +69,7 @@ export async function findMemberAgain(before: Machine): Promise<Machine> {
 
 /** Like {@link obstaclesToRestart}, beside the voters that serve. @param view from before its stop */
 export function obstaclesBeside(view: View, machine: Machine): Promise<Obstacle[]> {
-  const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && serves(member));
+  const peers = votersOf(view).filter((member) => member.id !== idOf(machine) && knowsLeader(member));
   const [oldest] = peers.map(({ status }) => status?.version).sort();
   return obstaclesToRestart(machine, peers, memberOf(view, machine)?.status?.version ?? oldest);
 }
@@ -85,7 +86,7 @@ export async function requireRestartable(view: View, machines: readonly Machine[
   ];
 
   // While a member is down, these checks wait until it has been started, because that may satisfy them.
-  const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(serves);
+  const isWhole = machines.length > 1 && view.members.length > 0 && votersOf(view).every(knowsLeader);
   for (const machine of isWhole ? machines : []) {
     const reasons = await reasonsToWait(view, machine, machines);
     if (reasons.length > 0)
@@ -98,7 +99,7 @@ export async function requireRestartable(view: View, machines: readonly Machine[
 export function inOrder<Each extends { readonly machine: Machine }>(view: View, all: readonly Each[]): Each[] {
   const rankOf = ({ machine }: Each): number => {
     const member = memberOf(view, machine);
-    if (!member || !serves(member)) return 0;
+    if (!member || !knowsLeader(member)) return 0;
     return member.id === view.leader ? 2 : 1;
   };
   return all.toSorted((a, b) => rankOf(a) - rankOf(b));
@@ -117,47 +118,15 @@ async function reasonsToWait(view: View, machine: Machine, machines: readonly Ma
   return isMissed ? unready.map((address) => `the API server on ${address} is not ready`) : [];
 }
 
-/** A member that has started without a quorum answers no client, so only its files may show the cause. */
-async function unreachableReport(view: View, machines: readonly Machine[]): Promise<Report> {
-  const obstacles = await obstaclesInFiles(
-    machines.map((machine) => ({ machine, peerUrls: machine.data.member?.peerURLs ?? [] })),
-  );
-  const units = machines.filter(({ runner, data }) => "unit" in runner.source && data.isRunning);
-  return [
-    obstacles.length > 0
-      ? obstacles.map(({ text, details }) => [sentence(text, { lead: "- " }), details])
-      : endpointErrors(view),
-    sentence(
-      "The members are running, and may be serving clients although this command cannot reach them. `etcdctl cluster doctor` finds the cause.",
-    ),
-    units.length > 0 && sentence("If no client can reach them either, stop them as root, and repeat this command:"),
-    units.map(({ address, runner }) => commandLine(runner.stopCommand, `  on ${terminalText(address)}: `)),
-  ];
-}
-
-/** Returns the members that go next: one, or without a quorum all that are down. Otherwise returns the refusal. */
-export async function nextGroup<Each extends { readonly machine: Machine }>(
+/** Returns the one member that goes next, or else the refusal. */
+export async function nextTarget<Each extends { readonly machine: Machine }>(
   view: View,
   left: readonly Each[],
-  { machines, access }: { readonly machines: readonly Machine[]; readonly access: ClusterAccess },
+  { machines, access }: Inventory,
 ): Promise<Each[] | HostError> {
   const unhealthy = `the cluster at ${access.endpoints} is not healthy, as seen ${access.location}`;
-  if (!votersOf(view).some(serves)) {
-    const known = view.members.length > 0 ? view.members : (machines[0]?.data.members ?? []);
-    const listed = left.map((each) => {
-      const id = idOf(each.machine);
-      return {
-        each,
-        id,
-        isLearner: known.some((member) => member.id === id && member.isLearner),
-        isRunning: each.machine.data.isRunning,
-      };
-    });
-    const group = groupWithoutQuorum(view, listed, known.filter(({ isLearner }) => !isLearner).length);
-    return group.length > 0
-      ? group.map(({ each }) => each)
-      : new HostError(unhealthy, await unreachableReport(view, machines));
-  }
+  const advice = sentence("`etcdctl cluster doctor` finds the cause on the hosts.");
+  if (view.leader === undefined) return new HostError(unhealthy, endpointErrors(view), advice);
 
   const refusals: Report[] = [];
   for (const each of inOrder(view, left)) {
@@ -165,7 +134,7 @@ export async function nextGroup<Each extends { readonly machine: Machine }>(
     if (reasons.length === 0) return [each];
     refusals.push(refusals.length === 0 && quorumRiskReport(each.machine, reasons));
   }
-  return new HostError(unhealthy, refusals, sentence("`etcdctl cluster doctor` finds the cause on the hosts."));
+  return new HostError(unhealthy, refusals, advice);
 }
 
 const quorumRiskReport = ({ address }: Machine, reasons: readonly string[]): Report => [

@@ -6,7 +6,8 @@ import { askEtcdutl } from "../../../hosts/machine.ts";
 import type { Outcome, Session } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import { connectHosts, type Inventory } from "../common/connect.ts";
-import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
+import { requireLogin } from "../common/members.ts";
+import { firstView, type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
 import { requireRestartable } from "./checks.ts";
 import { VOTERS_MIN, votersOf } from "../common/quorum.ts";
 
@@ -60,5 +61,7 @@ function defragJob(session: Session, { machines, access }: Inventory): Job<Defra
 export async function defragmentCluster(session: Session, options: RollingOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
   const inventory = await connectHosts(session, options, { ignoresMounts: true });
-  return new Rolling(session, inventory, defragJob(session, inventory), options).run();
+  const view = await firstView(session, inventory);
+  requireLogin(view);
+  return new Rolling(session, inventory, defragJob(session, inventory), options).run(view);
 }

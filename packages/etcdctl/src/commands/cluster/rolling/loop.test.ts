@@ -320,9 +320,7 @@ describe("cluster restart", () => {
 
   it("spares silent members, which may be a quorum that is out of reach", async () => {
     for (const each of cluster.hosts.values()) Object.assign(each.process!.flags, { "advertise-client-urls": "" });
-    await expectEnd("restart a b c", /is not healthy.*cluster doctor/s);
-    edit("a", MISSING_CERTIFICATE);
-    await expectEnd("restart --run=fix a b c", /cannot load its TLS files.*\n {2}on a: systemctl stop etcd\n/s);
+    await expectEnd("restart a b c", /may be serving.*\n {2}on a: systemctl stop etcd\n.*cluster doctor/s);
   });
 
   it("starts a member that is down despite a doubt, but not with force-new-cluster", async () => {
@@ -501,59 +499,4 @@ describe("cluster restart", () => {
     await expectSuccess("restart --run=fix a");
     expect(host("a").programs.filter((each) => each.startsWith("timeout"))).toEqual([]);
   });
-});
-
-it("cluster restart stops no members together if the majority has returned during the question", async () => {
-  cluster = new FakeCluster("abcde");
-  cluster.kill("c", "d", "e");
-  cluster.host("c").data!.isUnproven = true;
-  cluster.after["question"] = () => cluster.launch(cluster.host("d"));
-  const { exit, err } = await cluster.run("restart a b c d e");
-  expect([exit, err, cluster.events]).toEqual([1, expect.stringContaining("has a leader again"), []]);
-});
-
-it.each([
-  ["b", 120, /on b could lose writes.*are behind these hosts.*cluster doctor b a c\n/s],
-  ["a b c", 120, /on b could lose writes.*Split brain/s],
-  ["a b c", 80, /on b could lose writes.*Split brain/s],
-])("cluster restart %s starts no member at revision %d from before a restore", async (hosts, revision, error) => {
-  cluster.kill("b");
-  Object.assign(host("b").data!, { history: { ...cluster.history }, revision });
-  await expectEnd(`restart --yes ${hosts}`, error);
-});
-
-it.each([
-  [{ lastTerm: 3, lastIndex: 50 }, 1],
-  [{ lastTerm: 2, lastIndex: 101 }, 1],
-  [{ lastTerm: 2, lastIndex: 100 }, 0],
-  [{ lastTerm: 1, lastIndex: 500 }, 0],
-])("cluster restart of one member with a lower revision, whose log ends at %j, exits with %d", async (logEnd, code) => {
-  cluster.kill("b");
-  Object.assign(host("b").data!, { revision: 80, logEnd });
-  const { exit, err } = await cluster.run("restart --yes b");
-  expect([exit, err.includes("could lose writes"), host("b").process === undefined]).toEqual([
-    code,
-    code === 1,
-    code === 1,
-  ]);
-});
-
-it("cluster restart reports no split brain from data that it has read while the member started", async () => {
-  cluster.kill("b");
-  Object.assign(host("b").data!, { history: { ...cluster.history } });
-  const startsAtTrace = (line: string) => {
-    if (line.includes("__trace") && !host("b").process) cluster.launch(host("b"));
-    return false;
-  };
-  Object.assign(host("b"), { failing: { test: startsAtTrace } });
-  const { exit, err } = await cluster.run("restart --yes a b c");
-  expect([exit, err]).toEqual([1, expect.stringMatching(/a member has started.*Repeat this command/s)]);
-});
-
-it("cluster restart starts no old member if the only running host that is listed does not serve", async () => {
-  cluster = new FakeCluster("abcde");
-  cluster.kill("b");
-  for (const name of "ade") host("c").cutFrom.add(name);
-  Object.assign(host("b").data!, { revision: 120 });
-  await expectEnd("restart --yes b c", /on b could lose writes.*are behind these hosts/s);
 });

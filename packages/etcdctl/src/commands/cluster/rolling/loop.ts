@@ -20,33 +20,21 @@ import {
   unitsOf,
 } from "../common/stop-start.ts";
 import type { Inventory, HostOptions } from "../common/connect.ts";
-import { inOrder, nextGroup, requireMembers, requireSameMembers } from "./checks.ts";
+import { inOrder, nextTarget, requireMembers, requireSameMembers } from "./checks.ts";
 import { requireKubectl } from "../common/preflight.ts";
-import { idOf, memberOf, requireLogin } from "../common/members.ts";
-import { haveUnknownLinks, SETTLE_WAIT_MS, serves, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
-import {
-  NO_PREPARATION,
-  preparationReport,
-  prepare,
-  prepareWithoutLeader,
-  requireRoomForCopies,
-  requireSameHistory,
-  requireUnblocked,
-} from "./before-start.ts";
+import { idOf, memberOf } from "../common/members.ts";
+import { haveUnknownLinks, SETTLE_WAIT_MS, knowsLeader, titleOf, VOTERS_MIN, votersOf } from "../common/quorum.ts";
+import { NO_START, prepareStart, requireSameData, type StartPlan } from "./start.ts";
 
 export const UNCHANGED = sentence("No member was stopped.");
 
 export interface RollingOptions extends HostOptions {
   readonly pauseMs: number;
-  /** Copies the data of each stopped member before its start. */
-  readonly keepsCopy?: boolean;
 }
 
 export interface Job<Work> {
   /** Continues "The member is". */
   readonly participle: string;
-  /** It also starts members that are down. */
-  readonly startsStopped?: boolean;
   /** What the job stops beyond etcd, for the plan and the question. */
   readonly notice?: string;
   /** How to do the job without a stop. */
@@ -86,17 +74,29 @@ const hostJson = ({ machine, dependents }: RestartTarget) => ({
 const hasLeaderWithKeys = ({ members, leader }: View): boolean =>
   members.some(({ id, status }) => id === leader && (status?.revision ?? 0) > EMPTY_REVISION);
 
+/** A host is examined anew at each turn. */
+const isAmong = (machines: readonly Machine[], { text }: Machine): boolean =>
+  machines.some((each) => each.text === text);
+
+/** Members that all run and have no leader may be in an election, which is no reason to stop them together. */
+export function firstView(session: Session, { machines, access }: Inventory): Promise<View> {
+  requireKubectl(machines);
+  const mayElect = ({ leader, members }: View): boolean =>
+    leader === undefined && members.length > 0 && machines.every(({ data }) => data.isRunning);
+  const look = () => access.view({ withMetrics: true });
+  return session.wait(look, (view) => mayElect(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
+}
+
 export class Rolling<Work> {
   readonly #session: Session;
   #inventory: Inventory;
   readonly #job: Job<Work>;
   readonly #options: RollingOptions;
-  #preparation = NO_PREPARATION;
+  #start = NO_START;
   /** By address: the state of each host that this run has touched. */
   readonly #states = new Map<string, Report>();
   readonly #done = new Map<string, ReturnType<typeof hostJson>>();
   #members: readonly Pick<MemberView, "id" | "name">[] = [];
-  #hasHadLeader = false;
 
   constructor(session: Session, inventory: Inventory, job: Job<Work>, options: RollingOptions) {
     this.#session = session;
@@ -105,26 +105,40 @@ export class Rolling<Work> {
     this.#options = options;
   }
 
-  async run(): Promise<Outcome> {
+  /** @param start how the members that are down start, before any other one stops */
+  async run(first: View, start: StartPlan = NO_START): Promise<Outcome> {
     const session = this.#session;
-    const { view, targets } = await this.#plan(await this.#prepareStart());
+    const { machines, access } = this.#inventory;
+    this.#start = start;
+    this.#inventory = { machines: machines.filter((machine) => !isAmong(start.leftStopped, machine)), access };
+    // Members that have lost their data may have answered, as a cluster with the same IDs.
+    const { view, targets } = await this.#plan(
+      start.leftStopped.length > 0 ? { ...first, members: [], leader: undefined } : first,
+    );
     if (session.isDryRun) return { text: UNCHANGED, json: { dryRun: true, hosts: targets.map(hostJson) } };
     const voters = votersOf(view);
-    const stopsVoter = targets.some(({ machine }) => voters.some((each) => each.id === idOf(machine) && serves(each)));
+    const stopsVoter = targets.some(({ machine }) =>
+      voters.some((each) => each.id === idOf(machine) && knowsLeader(each)),
+    );
     const outage = `With ${voters.length === 1 ? "one voter" : "two voters"}, the cluster serves no request while a voter is stopped. `;
     await session.confirm(
-      `${this.#job.notice ?? ""}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Continue?`,
+      `${this.#job.notice ?? ""}${start.condition}${stopsVoter && voters.length < VOTERS_MIN ? outage : ""}Continue?`,
     );
     // The majority may have returned while the prompt waited.
-    if (this.#preparation.stoppedFirst.length > 0 && hasLeaderWithKeys(await this.#inventory.access.view()))
+    if (start.stoppedFirst.length > 0 && hasLeaderWithKeys(await access.view()))
       throw new HostError("the cluster has a leader again", sentence("Run `etcdctl cluster doctor` on all its hosts."));
-    if (this.#preparation !== NO_PREPARATION) {
+    if (start.leftStopped.length + start.stoppedFirst.length > 0)
       session.stateOnFailure = sentence("Members may be stopped. To resume, run the same command again.");
-      await prepare(session, this.#preparation);
-    }
+    await prepareStart(session, start);
 
     for (let left = targets; left.length > 0;) {
-      const next = await this.#next(left);
+      const together = left.filter(({ machine }) => isAmong(start.together, machine));
+      const next = together.length > 0 ? { view, group: await this.#reexamine(together) } : await this.#next(left);
+      await this.#job.beforeStop(
+        next.view,
+        next.group.map(({ machine }) => machine),
+      );
+      session.requireLocks();
       const restarted: Restarted<Work>[] = [];
       for (const target of next.group) restarted.push(await this.#restart(target, next.view));
       for (const each of restarted) await this.#awaitHealthy(each);
@@ -139,7 +153,7 @@ export class Rolling<Work> {
     return {
       text: [
         sentence(`${all} ${this.#job.participle}.${this.#job.remark?.() ?? ""}`),
-        this.#preparation.leftStopped.map((machine) => [
+        start.leftStopped.map((machine) => [
           sentence(`etcd on ${machine.address} is stopped. To replace its member, run:`),
           commandLine(this.#options.invocation.with({ command: "join", hosts: [machine] })),
         ]),
@@ -148,51 +162,10 @@ export class Rolling<Work> {
     };
   }
 
-  /** Members that all run and have no leader may be in an election, which is no reason to stop them together. */
-  #firstView(): Promise<View> {
-    const { machines, access } = this.#inventory;
-    const mayElect = ({ leader, members }: View): boolean =>
-      leader === undefined && members.length > 0 && machines.every(({ data }) => data.isRunning);
-    const look = () => access.view({ withMetrics: true });
-    return this.#session.wait(look, (view) => mayElect(view) && "a leader", { timeoutMs: SETTLE_WAIT_MS });
-  }
-
-  /** Decides what must happen before any member starts. Returns the view of the cluster that the restart is about. */
-  async #prepareStart(): Promise<View> {
-    const { machines, access } = this.#inventory;
-    requireKubectl(machines);
-    const view = await this.#firstView();
-    const stopped = machines.filter(({ data }) => !data.isRunning);
-    if (stopped.length === 0) requireLogin(view);
-    const isServing = stopped.length === 0 ? view.leader !== undefined : hasLeaderWithKeys(view);
-    if (this.#job.startsStopped && isServing && machines.every((each) => memberOf(view, each)))
-      await requireSameHistory(this.#session, this.#inventory, this.#options, view);
-    else if (this.#job.startsStopped && machines.length > 1)
-      this.#preparation = await prepareWithoutLeader(this.#session, this.#inventory, this.#options);
-    if (this.#options.keepsCopy)
-      this.#preparation = { ...this.#preparation, toCopy: [...new Set([...this.#preparation.toCopy, ...stopped])] };
-
-    const { leftStopped } = this.#preparation;
-    await requireUnblocked(stopped.filter((each) => !leftStopped.includes(each)));
-    await requireRoomForCopies(this.#preparation);
-    if (leftStopped.length === 0) return view;
-    this.#inventory = { machines: machines.filter((each) => !leftStopped.includes(each)), access };
-    return { ...view, members: [], leader: undefined };
-  }
-
-  /** Returns those of a group that may start before there is a leader. */
-  #withoutLater(group: RestartTarget[]): RestartTarget[] {
-    const early = group.filter(
-      ({ machine }) => !this.#preparation.later.some(({ address }) => address === machine.address),
-    );
-    return early.length > 0 ? early : group;
-  }
-
   /** Makes all checks that can be made before the first stop, and prints the plan. */
   async #plan(view: View, mayReload = !this.#session.isDryRun): Promise<{ view: View; targets: RestartTarget[] }> {
     const job = this.#job;
     const { machines, access } = this.#inventory;
-    this.#hasHadLeader = view.leader !== undefined;
     requireMembers(view, machines, access);
     this.#members = view.members;
     const targets = inOrder(view, await onAll(machines, (machine) => restartTargetOf(machine, job.otherWay)));
@@ -203,12 +176,9 @@ export class Rolling<Work> {
       if (mayReload && (await this.#reloadRefusedUnits(view))) return this.#plan(view, false);
       throw doubts;
     }
-    const group =
-      this.#preparation.stoppedFirst.length + this.#preparation.leftStopped.length > 0
-        ? targets
-        : await nextGroup(view, targets, this.#inventory);
-    if (group instanceof HostError) throw group;
-    const first = this.#withoutLater(group);
+    const together = targets.filter(({ machine }) => isAmong(this.#start.together, machine));
+    const first = together.length > 0 ? together : await nextTarget(view, targets, this.#inventory);
+    if (first instanceof HostError) throw first;
 
     const describe = ({ machine, dependents }: RestartTarget): Report => [
       sentence(
@@ -228,7 +198,7 @@ export class Rolling<Work> {
           : "Rolling restart, one host at a time, with the leader last:",
       ),
       ordered.map(describe),
-      preparationReport(this.#preparation),
+      this.#start.report,
       job.notice !== undefined && (this.#session.isUnattended || this.#session.isDryRun) && sentence(job.notice.trim()),
       doubts,
       haveUnknownLinks(view) &&
@@ -257,25 +227,27 @@ export class Rolling<Work> {
     return hasReloaded;
   }
 
-  /** The prompt or the pause may have taken long, so this examines the hosts and the cluster again. */
-  async #next(left: readonly RestartTarget[]): Promise<{ view: View; group: RestartTarget[] }> {
-    const session = this.#session;
-    session.requireLocks();
-    const targets = await onAll(left, async (target) => {
+  /** The prompt or the pause may have taken long. */
+  #reexamine(targets: readonly RestartTarget[]): Promise<RestartTarget[]> {
+    this.#session.requireLocks();
+    return onAll(targets, async (target) => {
       await reloadIfChanged(target.machine.host, target.machine.runner.unit.name);
       return { ...target, machine: await reexamine(target.machine) };
     });
+  }
+
+  /** Examines the hosts and the cluster again, and returns the member whose turn it is. */
+  async #next(left: readonly RestartTarget[]): Promise<{ view: View; group: RestartTarget[] }> {
+    const targets = await this.#reexamine(left);
     const look = async (withoutLinksOf?: string) => {
       const view = await this.#inventory.access.view({ withMetrics: true, withoutLinksOf });
       this.#requireSameMembers(view);
-      const group = await nextGroup(view, targets, this.#inventory);
-      // The operator has not agreed to stop several.
-      const hasLostLeader = view.leader === undefined && this.#hasHadLeader;
-      return { view, group: hasLostLeader ? new HostError("the cluster has lost its leader") : group };
+      if (view.leader === undefined) return { view, group: new HostError("the cluster has lost its leader") };
+      return { view, group: await nextTarget(view, targets, this.#inventory) };
     };
     // A member that has stopped answering is down, whereas links and elections need a moment.
     const awaited = ({ view, group }: Awaited<ReturnType<typeof look>>): string | false => {
-      if (view.leader === undefined && this.#hasHadLeader) return "a leader";
+      if (view.leader === undefined) return "a leader";
       return (
         !Array.isArray(group) &&
         votersOf(view).every(({ status }) => status) &&
@@ -287,17 +259,10 @@ export class Rolling<Work> {
     const quick = await look(expected && idOf(expected.machine));
     const isAsExpected =
       Array.isArray(quick.group) && quick.group[0] === expected && inOrder(quick.view, targets)[0] === expected;
-    const { view, group: found } = isAsExpected
+    const { view, group } = isAsExpected
       ? quick
-      : await session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
-    if (found instanceof HostError) throw found;
-
-    const group = this.#withoutLater(found);
-    await this.#job.beforeStop(
-      view,
-      group.map(({ machine }) => machine),
-    );
-    session.requireLocks();
+      : await this.#session.wait(look, awaited, { timeoutMs: SETTLE_WAIT_MS });
+    if (group instanceof HostError) throw group;
     return { view, group };
   }
 
@@ -308,7 +273,7 @@ export class Rolling<Work> {
 
   /** Prefers a member that was restarted already. If this fails, etcd still transfers its leadership when it is stopped. */
   async #transferLeadership(view: View, leader: MemberView): Promise<void> {
-    const others = votersOf(view).filter((each) => each.id !== leader.id && serves(each));
+    const others = votersOf(view).filter((each) => each.id !== leader.id && knowsLeader(each));
     const isDone = ({ name }: MemberView): boolean => [...this.#done.values()].some(({ member }) => member === name);
     const successor = others.find(isDone) ?? others[0];
     if (!successor || !leader.status) return;
@@ -378,10 +343,10 @@ export class Rolling<Work> {
     const after = await awaitServing(session, this.#inventory.access, restarted, (view) =>
       this.#requireSameMembers(view),
     );
+    if (isAmong(this.#start.unproven, machine)) await requireSameData(session, this.#inventory, machine, this.#options);
     await awaitDependents(session, restarted);
     const { text, json } = await this.#job.conclude(work, { machine, before, after });
     session.say(text);
-    this.#hasHadLeader = true;
     this.#done.set(machine.address, { ...hostJson(restarted), ...json });
     this.#setState(machine, sentence(`${machine.address} is ${this.#job.participle}, and is healthy.`));
   }

@@ -1,10 +1,10 @@
 // Restarts one member at a time. While it is stopped, the operator's command may run on its host, and the host may reboot.
-import { outputLine, type Report, sentence } from "@etcd-ts/cli";
+import { commandLine, outputLine, type Report, sentence } from "@etcd-ts/cli";
 import type { MemberView, View } from "../../../agent/view.ts";
 import { reexamine, warningsAbout } from "../../../hosts/examine.ts";
 import { linesOf } from "../../../hosts/execute.ts";
 import { LOCK } from "../../../hosts/lock.ts";
-import type { Machine } from "../../../hosts/machine.ts";
+import { type Machine, parseOperand } from "../../../hosts/machine.ts";
 import { checkObstacles } from "../../../hosts/obstacles.ts";
 import { isThisMachine, reboot, requireSafeReboot } from "../../../hosts/reboot.ts";
 import type { Release } from "../../../hosts/runner.ts";
@@ -15,8 +15,9 @@ import { HostError, onAll } from "../../../hosts/steps.ts";
 import { reloadIfChanged } from "../../../hosts/systemd.ts";
 import { connectHosts, type Inventory } from "../common/connect.ts";
 import { stopMember } from "../common/stop-start.ts";
-import { type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
-import { findMemberAgain, obstaclesBeside, requireRestartable } from "./checks.ts";
+import { firstView, type Job, Rolling, type RollingOptions, UNCHANGED } from "./loop.ts";
+import { findMemberAgain, obstaclesBeside, requireMembers, requireRestartable } from "./checks.ts";
+import { addresses, NO_START, planStart, type StartPlan } from "./start.ts";
 import { memberOf } from "../common/members.ts";
 
 const INDENT = { lead: "  " };
@@ -37,6 +38,7 @@ export interface RestartOptions extends RollingOptions {
   /** For a shell; empty if there is none. */
   readonly run: string;
   readonly reboots: boolean;
+  readonly keepsCopy: boolean;
 }
 
 const releaseText = (version: string | undefined, release: Release | undefined): string | undefined =>
@@ -129,7 +131,6 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
     ...(reboots && {
       notice: `Each host reboots, which stops all its programs, and not only etcd. ${note ? `${note} ` : ""}`,
     }),
-    startsStopped: true,
     describe: pendingReport,
     require: async () => (reboots ? requireSafeReboot(machines, (hosts) => invocation.with({ hosts })) : undefined),
     beforeStop: run === "" ? requireRestartable : async () => undefined,
@@ -178,9 +179,41 @@ function restartJob(session: Session, { machines, access }: Inventory, options: 
   };
 }
 
+/** The start may also have to stop and to copy members that run on further hosts. It then takes those hosts too. */
+async function withStart(
+  session: Session,
+  inventory: Inventory,
+  options: RestartOptions,
+): Promise<{ readonly inventory: Inventory; readonly view: View; readonly start: StartPlan }> {
+  const { machines, access } = inventory;
+  const { run, reboots, invocation } = options;
+  const view = await firstView(session, inventory);
+  if (view.leader !== undefined && machines.every(({ data }) => data.isRunning))
+    return { inventory, view, start: NO_START };
+  // A mistyped host is no outage.
+  if (!machines.some(({ data }) => data.member)) requireMembers(view, machines, access);
+
+  const start = await planStart(session, inventory, { ...options, mayRepair: run !== "" }, view);
+  if (start.unlisted.length === 0) return { inventory, view, start };
+  const all = [...machines, ...start.unlisted];
+  const fact = `the start must also stop etcd on ${addresses(start.unlisted)}`;
+  if (run !== "" || reboots)
+    throw new HostError(fact, sentence("To take those hosts too, run:"), commandLine(invocation.with({ hosts: all })));
+
+  session.say(sentence(`Without a leader, ${fact}.`));
+  const operands = start.unlisted.map(({ text, isUnverified = false }) => ({
+    ...parseOperand(text, ""),
+    isUnverified,
+  }));
+  const more = await connectHosts(session, { ...options, operands, unit: undefined }, { isDown: true });
+  const extended = [...machines, ...more.machines];
+  return withStart(session, { machines: extended, access }, { ...options, operands: extended });
+}
+
 export async function restartCluster(session: Session, options: RestartOptions): Promise<Outcome> {
   session.stateOnFailure = UNCHANGED;
-  const inventory = await connectHosts(session, options);
-  if (options.run !== "" && (await onAll(inventory.machines, isThisMachine)).includes(true)) session.readOwnFiles();
-  return new Rolling(session, inventory, restartJob(session, inventory, options), options).run();
+  const listed = await connectHosts(session, options, { asksAllMembers: true });
+  if (options.run !== "" && (await onAll(listed.machines, isThisMachine)).includes(true)) session.readOwnFiles();
+  const { inventory, view, start } = await withStart(session, listed, options);
+  return new Rolling(session, inventory, restartJob(session, inventory, options), options).run(view, start);
 }
