@@ -38,8 +38,8 @@ it.each([
   const context = contextOf([10], 1);
   const connect: CommandContext["connect"] = async (options) => {
     const connected = await context.connect(options);
-    const call = (method, request, callOptions) =>
-      method === KV.methods.range
+    const call: typeof connected.client.call = (method, request, callOptions) =>
+      Object.is(method, KV.methods.range)
         ? Promise.reject(etcdErrorFromStatus(code, message))
         : connected.client.call(method, request, callOptions);
     return { ...connected, client: { ...connected.client, call } };

@@ -250,7 +250,7 @@ it("cluster doctor compares a stopped member with the hosts that its data names,
   setData("a", { history: { ...cluster.history } });
   const { step, hosts } = await doctor("a");
   expect(step).toMatch(/^choose: join --replace a; recover --from=a a b c$/);
-  expect(hosts.map(({ host }) => host)).toEqual(["a", "b", "c"]);
+  expect(hosts).toMatchObject([{ host: "a" }, { host: "b" }, { host: "c" }]);
 });
 
 it.each(["asks", "denied", "hangs"])(
@@ -267,7 +267,9 @@ it.each(["b", "abc"])("cluster doctor sends the operator to the disks of %s, whi
   set(names, { failingReads: Number.POSITIVE_INFINITY });
   const { step, next, hosts } = await doctor();
   expect([step, next.text]).toEqual(["fix: doctor a b c", expect.stringMatching(/disk may be stalled.*no recovery/)]);
-  expect(hosts.flatMap(({ host, state }) => (state === "stalled" ? host : []))).toEqual([...names]);
+  expect(hosts).toMatchObject(
+    each("abc", (name) => ({ state: names.includes(name) ? "stalled" : expect.not.stringMatching("stalled") })),
+  );
 });
 
 it.each([
