@@ -175,7 +175,7 @@ it.runIf(process.platform === "linux" && realBin)(
 
     const { code, stderr } = await hosts.etcdctl(["cluster", "restart", "--yes", old!.name]);
     expect([code, hosts.events()], stderr).toEqual([1, ["m3 start etcd"]]);
-    expect(stderr).toMatch(/on m3 could lose writes.* are behind these hosts/s);
+    expect(stderr).toMatch(/could lose writes.* are behind these hosts/s);
     expect((await hosts.etcdctl(["get", "acknowledged"], { env })).stdout).toBe("acknowledged\nyes\n");
   },
 );

@@ -38,8 +38,6 @@ export interface MemberStatus {
   readonly isCaughtUp: boolean;
   /** A voter has answered a linearizable read. A learner refuses those, and serves if it has a leader and is caught up. */
   readonly isServing: boolean;
-  /** Set only if it does not serve. */
-  readonly isDefragmenting?: boolean | undefined;
   readonly quota?: number | undefined;
   /** The IDs of the members to which it is connected. Undefined if its metrics do not tell. */
   readonly peers?: readonly string[] | undefined;
@@ -66,6 +64,8 @@ export interface View {
   readonly foreignMembers: readonly { readonly endpoint: string; readonly id: string; readonly isInUse: boolean }[];
   /** Why each of the other endpoints has not answered. */
   readonly failures: readonly string[];
+  /** The endpoints that answer nothing until their defragmentation ends. */
+  readonly defragmenting?: readonly string[];
   /** Some endpoint has at least refused the user. */
   readonly isReachable: boolean;
   /** A member tells its status only to a user, and the given one is missing or wrong. */
@@ -96,6 +96,8 @@ const PROBE = { cluster: "any", isProbe: true, isAnonymous: true, isOptional: tr
 class StatusClient implements AsyncDisposable {
   /** The first call for the status of each endpoint. */
   readonly asked = new Map<string, Promise<StatusResponse>>();
+  /** The endpoints that have accepted a connection, but not answered a call. */
+  readonly busy = new Set<string>();
   readonly #context: CommandContext;
   readonly #probes = new Map<string, Promise<Connected>>();
   readonly #endpoints: readonly string[];
@@ -129,6 +131,7 @@ class StatusClient implements AsyncDisposable {
   /** Fails with a plain error, which `locate` reports at once, without examining the endpoint. */
   readonly status = (endpoint: string): Promise<StatusResponse> =>
     this.#call(endpoint, Maintenance.methods.status, {}).catch((error: unknown) => {
+      if (!connectionErrorIn(error) && !refusesLogin(error)) this.busy.add(endpoint);
       throw new Error(connectionErrorIn(error)?.message ?? errorText(error));
     });
 
@@ -193,9 +196,13 @@ async function metricsOf(
   return { peers: links?.connected, quota: limitOf(at.status, page?.value(QUOTA_METRIC)) };
 }
 
-async function isDefragmenting(statusClient: StatusClient, member: Member, endpoint: string): Promise<boolean> {
-  const metrics = await MemberMetrics.open(await statusClient.probe(endpoint), []);
-  return (await metrics.read({ member, endpoint }))?.value("etcd_disk_defrag_inflight") === 1;
+async function defragmentingAmong(statusClient: StatusClient, endpoints: Iterable<string>): Promise<string[]> {
+  const asking = [...endpoints].map(async (endpoint) => {
+    const metrics = await MemberMetrics.open(await statusClient.probe(endpoint), []);
+    const page = await metrics.read({ member: { id: 0n }, endpoint });
+    return page?.value("etcd_disk_defrag_inflight") === 1 ? [endpoint] : [];
+  });
+  return (await Promise.all(asking.map((each) => each.catch(() => [])))).flat();
 }
 
 export async function view(request: ViewRequest, context: CommandContext): Promise<View> {
@@ -238,6 +245,7 @@ export async function view(request: ViewRequest, context: CommandContext): Promi
       hasLeader && !status.isLearner && statusClient.answersRead(endpoint),
     ]);
     const isServing = status.isLearner ? hasLeader && isCaughtUp : answersRead;
+    if (hasLeader && !isServing) statusClient.busy.add(endpoint);
     const facts = {
       endpoint,
       version: status.version,
@@ -248,7 +256,6 @@ export async function view(request: ViewRequest, context: CommandContext): Promi
       dbSize: status.dbSize,
       isCaughtUp,
       isServing,
-      isDefragmenting: hasLeader && !isServing ? await isDefragmenting(statusClient, member, endpoint) : undefined,
     };
     const at = { member, endpoint, status, isLeader: status.leader === member.id };
     const isAwaited = ({ id }: Member): boolean => hexId(id) !== withoutLinksOf;
@@ -279,6 +286,7 @@ export async function view(request: ViewRequest, context: CommandContext): Promi
       replies.filter((each) => reference && clusterOf(each) !== clusterId).map(foreignMemberOf),
     ),
     failures,
+    defragmenting: await defragmentingAmong(statusClient, statusClient.busy),
     isReachable: replies.length > 0 || statusClient.login !== undefined,
     isLoginRefused: statusClient.isLoginRefused && replies.length === 0,
   };

@@ -273,6 +273,7 @@ export class ClusterAccess {
     );
     const views = await Promise.all([...onHost, this.viewFromHere(urls)]);
     return (
+      views.find((view) => view?.defragmenting?.length) ??
       views.find((view) => view?.members.some(({ id, status }) => id === member?.id && status)) ??
       views.find((view) => view?.members.length) ??
       views.find((view) => view?.isLoginRefused) ??
@@ -395,7 +396,7 @@ export class ClusterAccess {
       laterLocation: "on this machine",
       endpoints,
       more: [],
-      text: (args) => shellCommand([...programWords(context).map(withEndpoints), ...args]),
+      text: (args) => shellCommand(overruled(programWords(context).map(withEndpoints), args)),
       run: (args) => network.here(wordsOf(args), optionsOf(args)),
       async store(args, { host }, file) {
         const output = new PassThrough();
@@ -434,7 +435,10 @@ export class ClusterAccess {
       endpoints,
       more: [...this.#known, ...this.#given.filter((url) => this.#machines.length === 1 && url !== "")],
       text: (args) =>
-        shellCommand([...(tools.isUploaded ? ["etcdctl-ts"] : tools.etcdctl), ...flags, ...user(), ...args]),
+        shellCommand([
+          ...(tools.isUploaded ? ["etcdctl-ts"] : tools.etcdctl),
+          ...overruled([...flags, ...user()], args),
+        ]),
       run: (args) => host.run(wordsOf(args), input),
       store: (args, _, file) => host.run(shell(STORE, file, ...wordsOf(args)), input),
     };

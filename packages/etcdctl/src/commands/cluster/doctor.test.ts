@@ -274,10 +274,16 @@ it.each(["b", "abc"])("cluster doctor sends the operator to the disks of %s, whi
 
 it.each([
   ["busy", { failingReads: 3 }],
-  ["being defragmented", { failingReads: Number.POSITIVE_INFINITY, isDefragmenting: true }],
+  ["being defragmented", { defragmentingLooks: 200 }],
 ])("cluster doctor takes no member that is %s for a stalled one", async (_, change) => {
   set("b", change);
   expect((await doctor()).step).toBe("none: ");
+});
+
+it("cluster doctor starts a stopped member first, because a stalled disk may never come back", async () => {
+  cluster.kill("a");
+  set("b", { failingReads: Number.POSITIVE_INFINITY });
+  expect((await doctor()).step).toBe("restart: restart a");
 });
 
 it("cluster doctor takes no status from a member of another cluster that has the same member IDs", async () => {

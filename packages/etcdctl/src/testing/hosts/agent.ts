@@ -30,7 +30,8 @@ export const NO_ANSWER: View = {
 
 const answering = (cluster: FakeCluster, urls: readonly string[]): FakeHost[] =>
   [...cluster.hosts.values()].filter(
-    ({ clientUrl = "", login, isSilent }) => urls.includes(clientUrl) && login !== "unreachable" && !isSilent,
+    ({ clientUrl = "", login, isSilent, defragmentingLooks }) =>
+      urls.includes(clientUrl) && login !== "unreachable" && !isSilent && defragmentingLooks <= 0,
   );
 
 /** Returns the cluster that most of the endpoints belong to. */
@@ -44,6 +45,9 @@ export function historyAt({ cluster, endpoints }: Place, apart?: string): Histor
 function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view">): View {
   const { cluster } = place;
   const endpoints = [...place.endpoints, ...more];
+  const defragmenting = [...cluster.hosts.values()].flatMap((host) =>
+    host.defragmentingLooks-- > 0 ? (host.clientUrl ?? []) : [],
+  );
   const told = answering(cluster, endpoints);
   const history = historyAt({ ...place, endpoints }, apart);
   if (cluster.needsLogin && !place.hasLogin && history)
@@ -67,7 +71,6 @@ function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view"
       dbSize: 1000,
       isCaughtUp: !host.isLagging,
       isServing: leader !== undefined && peers.includes(leader) && !host.isLagging && host.failingReads-- <= 0,
-      isDefragmenting: host.isDefragmenting,
       peers: peers
         .map(({ data }) => data?.memberId ?? "")
         .filter((id) => ![id, member.id].includes(withoutLinksOf ?? "none")),
@@ -87,6 +90,7 @@ function view(place: Place, { more = [], apart, withoutLinksOf }: Request<"view"
     failures: endpoints
       .filter((url) => !told.some(({ clientUrl }) => clientUrl === url))
       .map((url) => `${url}: no answer`),
+    defragmenting,
     isReachable: told.length > 0,
   };
 }

@@ -97,7 +97,8 @@ export class FakeHost {
   isLagging = false;
   /** The number of further looks at which it answers no linearizable read. */
   failingReads = 0;
-  isDefragmenting = false;
+  /** The number of further looks at which it answers no client, because it is being defragmented. */
+  defragmentingLooks = 0;
   /** Its etcd runs, but answers no client. */
   isSilent = false;
   clockAheadMs = 0;

@@ -26,9 +26,8 @@ export const isConnected = (view: View, member: MemberView): boolean =>
   view.members.some((other) => other.status?.peers?.includes(member.id));
 
 /** Returns the end of a sentence about the member; undefined if it serves. */
-export function reasonNotServing({ leader, isCaughtUp, isServing, isDefragmenting }: MemberStatus): string | undefined {
+export function reasonNotServing({ leader, isCaughtUp, isServing }: MemberStatus): string | undefined {
   if (leader === undefined) return "has no leader";
-  if (isDefragmenting) return "is being defragmented";
   if (!isCaughtUp) return "has not caught up";
   return isServing ? undefined : "answers no read";
 }

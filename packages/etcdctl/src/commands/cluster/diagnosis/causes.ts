@@ -142,7 +142,6 @@ function stateCauses(
   const texts = [
     failure !== undefined &&
       `etcd on ${host} is running, but ${view?.isLoginRefused ? "refuses the login" : "does not answer"} at ${failure}`,
-    status?.isDefragmenting && `etcd on ${host} is being defragmented, and answers its clients only afterwards.`,
     hasDamagedWal && `The WAL on ${host} is damaged or incomplete, so that member would not start again.`,
     newPeerUrls &&
       `The member list has ${data.member?.peerURLs} for ${host}, but its address has changed to ${newPeerUrls}.`,

@@ -280,7 +280,11 @@ export function diagnose(outage: Outage): Diagnosis {
   // A disk that stalls usually comes back, with all its data.
   const stalled = cluster?.hosts.filter(({ isStalled }) => isStalled) ?? [];
   const members = cluster?.missing.filter(({ isStalled }) => isStalled) ?? [];
-  if (stalled.length + members.length > 0) return { kind: "stalled", hosts: stalled, members };
+  if (cluster && stalled.length + members.length > 0) {
+    const next = cluster.hasLeader ? withLeader(cluster, outage) : withoutLeader(cluster, outage);
+    const isPlainStart = next.kind === "start" && cluster !== recovered && !next.hosts.some(isRunning);
+    return isPlainStart ? next : { kind: "stalled", hosts: stalled, members };
+  }
 
   if (cluster && cluster === recovered) return finishRecovery(cluster, outage);
   // A join keeps whatever a stopped host has, but an empty cluster must not pass for the one that is missing.

@@ -1,4 +1,5 @@
 // Gathers the facts of an outage. It changes nothing.
+import { sentence } from "@etcd-ts/cli";
 import type { ComparedCluster } from "@etcd-ts/cli/operations";
 import { askHost } from "../../../agent/ask.ts";
 import type { MemberStatus, MemberView, View } from "../../../agent/view.ts";
@@ -28,6 +29,7 @@ import { knowsLeader, votersOf } from "../common/quorum.ts";
 const ELECTION_WAIT_MS = 5_000;
 /** Time for three reads to fail by etcd's default timeout. */
 const STALL_WAIT_MS = 12_000;
+const DEFRAGMENTATION_WAIT_MS = 600_000;
 
 type MemberReply = Pick<HostState, "machine" | "view" | "status" | "hasDamagedWal">;
 
@@ -64,10 +66,26 @@ const isElecting = ({ view, status }: MemberReply): boolean => {
   return status !== undefined && 2 * leaders.length > voters.length && !isSettled;
 };
 
-/** Returns the endpoints of the members that name a leader, but neither serve nor are being defragmented. */
+/** Returns the endpoints of the members that name a leader, but do not serve. */
 function silentEndpoints({ view }: MemberReply): string[] {
   const statuses = view?.members.flatMap((member) => statusIn(view, member) ?? []) ?? [];
-  return statuses.flatMap((each) => (each.leader && !each.isServing && !each.isDefragmenting ? each.endpoint : []));
+  return statuses.flatMap((each) => (each.leader && !each.isServing ? each.endpoint : []));
+}
+
+/** A member tells nothing while it is defragmented, so this waits for the end. @throws HostError if that does not come */
+async function askWhenIdle(session: Session, inventory: Inventory): Promise<MemberReply[]> {
+  const awaited = (replies: readonly MemberReply[]): string | false => {
+    const endpoints = new Set(replies.flatMap(({ view }) => view?.defragmenting ?? []));
+    return endpoints.size > 0 && `the defragmentation of ${[...endpoints].join(", ")}`;
+  };
+  const look = () => onAll(inventory.machines, (machine) => askMember(inventory, machine));
+  const replies = await session.wait(look, awaited, { timeoutMs: DEFRAGMENTATION_WAIT_MS });
+  const subject = awaited(replies);
+  if (!subject) return replies;
+  throw new HostError(
+    `${subject} has not ended`,
+    sentence("Its disk may be stalled. Look at it, and repeat this command."),
+  );
 }
 
 /** Neither an election nor a busy member is an outage, so this looks again. Also returns the endpoints that never serve. */
@@ -75,7 +93,7 @@ async function askMembers(session: Session, inventory: Inventory) {
   const startMs = session.context.io.now();
   let stalled: ReadonlySet<string> | undefined;
   const look = async (): Promise<MemberReply[]> => {
-    const replies = await onAll(inventory.machines, (machine) => askMember(inventory, machine));
+    const replies = await askWhenIdle(session, inventory);
     const silent = new Set(replies.flatMap(silentEndpoints));
     stalled = stalled?.intersection(silent) ?? silent;
     return replies;

@@ -114,7 +114,8 @@ async function readFiles(host: Host): Promise<SavedFiles> {
   const records: JobRecord[] = [];
   let plan: SavedPlan | undefined;
   const files: string[] = [];
-  for (const [, file = "", text = ""] of stdout.matchAll(/(.+)\n(.*)\n/g)) {
+  for (const [, name, text = ""] of stdout.matchAll(/([^/\n]+)\n(.*)\n/g)) {
+    const file = `${WORK}/${name}`;
     files.push(file);
     const found = answerOf<Partial<JobRecord & SavedPlan> | null>({ stdout: text });
     if (file === PLAN && found?.plan?.anyMachine?.flags && found.units) plan = found as SavedPlan;

@@ -4,7 +4,7 @@ import type { Machine } from "../../../hosts/machine.ts";
 import type { Session } from "../../../hosts/session.ts";
 import { HostError, onAll } from "../../../hosts/steps.ts";
 import type { Diagnosis, FinishRecovery } from "../diagnosis/diagnose.ts";
-import { type HostState, machinesOf, positionOf } from "../diagnosis/facts.ts";
+import { type FoundCluster, type HostState, machinesOf, positionOf, revisionOf } from "../diagnosis/facts.ts";
 import { type AllDependents, elsewhereReport, findDependents, stopDependents, withEarlier } from "../job/dependents.ts";
 import { buildMember } from "../job/member.ts";
 import { type JobRecord, recordFileOf, type SourceRestore } from "../job/record.ts";
@@ -68,6 +68,19 @@ async function buildSource(session: Session, source: Machine, { plan }: Pick<Sou
   return { machine, oldId: machine.data.member?.id, droppedKeys };
 }
 
+/** Two clusters that ran may look like one once they are stopped. The source must still be in the chosen one. */
+function asChosen(cluster: FoundCluster, { examined, decision }: Described): FoundCluster {
+  const isGivenUp = ({ machine }: HostState): boolean =>
+    examined.outage.clusters.some(
+      (other) => other !== decision.cluster && other.hosts.some((each) => each.machine.text === machine.text),
+    );
+  if (!isGivenUp(cluster.source)) return cluster;
+  const hosts = cluster.hosts.filter((host) => !isGivenUp(host));
+  const [source] = hosts.toSorted((a, b) => (revisionOf(b) ?? 0) - (revisionOf(a) ?? 0));
+  if (!source) throw new HostError("the data of the chosen cluster cannot be read any more");
+  return { ...cluster, hosts, source, base: undefined };
+}
+
 /** Writes the snapshot, checks it, and builds the source's new member. */
 export async function prepareRestore(
   session: Session,
@@ -77,7 +90,7 @@ export async function prepareRestore(
 ): Promise<Prepared> {
   const decision = decide(stopped, options);
   if (!decision) throw new HostError("the members still serve, although their units were stopped");
-  const { cluster } = decision;
+  const cluster = asChosen(decision.cluster, confirmed);
   const source = cluster.source.machine;
   const voters = votersFor(stopped, cluster);
   const hosts = [...new Set([...voters, ...stopped.outage.hosts])];

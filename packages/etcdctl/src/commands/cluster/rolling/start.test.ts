@@ -96,7 +96,13 @@ describe.each(["asks", "denied", "hangs"])("cluster restart of b, while the logi
     expect(err).toMatch(/b has other data than a.*--endpoints=http:..a:2379,http:..c:2379 cluster join --replace b/s);
   });
 
-  it("warns if there is no follower to compare it with", async () => {
+  it("leaves the member running if it is the follower that differs", async () => {
+    setData("a", { hash: 7 });
+    const { exit, out } = await cluster.run("restart --yes b");
+    expect([exit, out]).toEqual([0, expect.stringContaining("equals the leader's, but not that of a")]);
+  });
+
+  it("warns if it cannot compare the hash", async () => {
     cluster = new FakeCluster("ab");
     Object.assign(cluster.history.members.find(({ id }) => id === "b")!, { isLearner: true });
     cluster.kill("b");
@@ -107,7 +113,7 @@ describe.each(["asks", "denied", "hangs"])("cluster restart of b, while the logi
 
   it("leaves the start without a leader to a person, and prints the command that saves the running member", async () => {
     cluster.kill("c");
-    const save = /--endpoints=http:..a:2379 snapshot save a-before-restart.db/;
+    const save = /etcdctl --endpoints=http:..a:2379 snapshot save a-before-restart.db/;
     await expectRefusal("restart --yes b", new RegExp(`without --yes.*${save.source}`, "s"));
 
     const { exit, out, err } = await cluster.run("restart b");

@@ -6,7 +6,7 @@ import type { Session } from "../../../hosts/session.ts";
 import { HostError, onAll, orHostError } from "../../../hosts/steps.ts";
 import type { HostOptions, Inventory } from "../common/connect.ts";
 import { copyMember, lackOfRoom, RESTART_OTHERS } from "../common/data-copy.ts";
-import { idOf, requireLogin } from "../common/members.ts";
+import { idOf, memberOf, requireLogin } from "../common/members.ts";
 import { titleOf, votersOf } from "../common/quorum.ts";
 import { stopMember } from "../common/stop-start.ts";
 import { type Diagnosis, diagnose } from "../diagnosis/diagnose.ts";
@@ -52,7 +52,7 @@ export const NO_START: StartPlan = {
 };
 
 /** A leader may serve beside these, but the members that are down need not be part of its cluster. */
-const NO_START_BESIDE: readonly Diagnosis["kind"][] = ["split brain", "unmounted", "finish restore", "finish recovery"];
+const NO_START_BESIDE: readonly Diagnosis["kind"][] = ["unmounted", "finish restore", "finish recovery"];
 
 export const addresses = (machines: readonly Machine[]): string => machines.map(({ address }) => address).join(", ");
 
@@ -66,6 +66,11 @@ interface Examined {
 
 /** Returns undefined if the diagnosis has another step for a listed host. */
 function startIn({ outage, diagnosis, listed }: Examined, { mayRepair }: StartOptions): Start | undefined {
+  if (diagnosis.kind === "split brain") {
+    // The choice of a cluster that has a leader may begin with the start of its own members.
+    const starts = diagnosis.choices.flatMap(({ next }) => (next.kind === "start" ? next : []));
+    return starts.find(({ hosts }) => hosts.length === listed.length && hosts.every((host) => listed.includes(host)));
+  }
   const [cluster, second] = outage.clusters;
   if (!cluster?.hasLeader) return diagnosis.kind === "start" ? diagnosis : undefined;
   const isBehind = diagnosis.kind === "unexamined" && diagnosis.reason === "behind";
@@ -104,7 +109,7 @@ function planWithLeader(start: Start, { view }: Examined): StartPlan {
     report:
       start.uncompared.length > 0 &&
       sentence(
-        `${uncomparedText(start)} The start may overwrite writes that only ${addresses(machinesOf(stopped))} has.`,
+        `${uncomparedText(start)} The start may overwrite writes that only ${addresses(machinesOf(stopped))} has, and its hash is compared afterwards.`,
       ),
   };
 }
@@ -227,16 +232,28 @@ export async function requireSameData(
   { invocation }: HostOptions,
 ): Promise<void> {
   const view = await access.view();
+  if (memberOf(view, machine)?.isLearner)
+    return session.say(
+      warning(`the data on ${machine.address} could not be compared, because a learner tells no hash.`),
+    );
   const serving = votersOf(view).flatMap(({ id, name, status }) => (status?.isServing ? { id, name, ...status } : []));
   const own = serving.find(({ id }) => id === idOf(machine));
   const follower = serving.find((each) => each !== own && each.id !== view.leader);
-  const request = own && follower && { members: [own, follower] };
-  const pairs = request && (await orHostError(access.ask("differentHashes", "cannot compare the hashes", request)));
-  if (!Array.isArray(pairs)) {
-    const text = `the data on ${machine.address} could not be compared with the cluster's. To compare it, run \`etcdctl doctor --hashes\` as root.`;
-    return session.say(warning(text));
+  const differsFrom = async (other: typeof own): Promise<boolean | undefined> => {
+    const request = own && other && { members: [own, other] };
+    const pairs = request && (await orHostError(access.ask("differentHashes", "cannot compare the hashes", request)));
+    return Array.isArray(pairs) ? pairs.length > 0 : undefined;
+  };
+  const differs = await differsFrom(follower);
+  if (differs === false)
+    return session.say(sentence(`The hash of ${machine.address} equals that of ${follower?.name}.`));
+  const leader = serving.find((each) => each !== own && each.id === view.leader);
+  if (!differs || (await differsFrom(leader)) === false) {
+    const fact = differs
+      ? `the data on ${machine.address} equals the leader's, but not that of ${follower?.name}`
+      : `the data on ${machine.address} could not be compared with the cluster's`;
+    return session.say(warning(`${fact}. To compare all members, run \`etcdctl doctor --hashes\` as root.`));
   }
-  if (pairs.length === 0) return;
 
   await stopMember(session, { ...machine, host: machine.host.uninterrupted });
   const endpoints = serving.filter((each) => each !== own).map(({ endpoint }) => endpoint);
