@@ -20,8 +20,8 @@ describe.runIf(process.platform === "linux" && realBin)("cluster restart of one 
     for (const slot of [second!, third!]) await cluster.kill(slot);
     const refused = await restart("--yes");
     expect([refused.code, third!.member?.isRunning]).toEqual([1, expect.toBeOneOf([false, undefined])]);
-    const [save = ""] = /etcdctl --endpoints.* snapshot save .*/.exec(refused.stderr) ?? [];
-    expect((await hosts.sh(`unset ETCDCTL_ENDPOINTS; ${save.replace("etcdctl", "etcdctl-ts")}`)).code).toBe(0);
+    const [save = ""] = /env .* snapshot save .*/.exec(refused.stderr) ?? [];
+    expect((await hosts.sh(save.replace(" etcdctl ", " etcdctl-ts "))).code).toBe(0);
     const status = await hosts.etcdctl(["snapshot", "status", "m1-before-restart.db", "-w=json"]);
     expect(JSON.parse(status.stdout).revision).toBe(4);
 

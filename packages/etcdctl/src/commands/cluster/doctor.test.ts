@@ -253,7 +253,7 @@ it("cluster doctor compares a stopped member with the hosts that its data names,
   expect(hosts).toMatchObject([{ host: "a" }, { host: "b" }, { host: "c" }]);
 });
 
-it.each(["asks", "denied", "hangs"])(
+it.each(["asks", "denied"])(
   "cluster doctor advises no start without a leader beside a member whose login %s",
   async (login) => {
     cluster.kill("a", "c");

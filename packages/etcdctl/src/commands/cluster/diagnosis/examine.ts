@@ -211,19 +211,26 @@ async function findMissing(
     openUrls({ machines, access }, urls),
     access.viewFromHere(missing.flatMap(({ clientURLs }) => clientURLs)),
   ]);
-  const views = [far, ...own.map(({ view }) => view)].filter((view) => view?.clusterId === id);
-  return missing.map((member) => {
-    const status = views.flatMap(
-      (view) =>
-        (view &&
-          statusIn(
-            view,
-            view.members.find((each) => each.id === member.id),
-          )) ??
-        [],
-    )[0];
+  const describe = (member: Member, views: readonly (View | undefined)[]) => {
+    const [status] = views.flatMap((view) => {
+      if (!view || view.clusterId !== id) return [];
+      const found = view.members.find((each) => each.id === member.id);
+      return statusIn(view, found) ?? [];
+    });
     return { member, status, answers: status !== undefined || member.peerURLs.some((url) => open.includes(url)) };
-  });
+  };
+  const views = [far, ...own.map(({ view }) => view)];
+  const found = missing.map((member) => describe(member, views));
+  if (own.some(({ status }) => status) || !found.some(({ status, answers }) => !status && (answers || access.hasRoute)))
+    return found;
+
+  // They may answer only at the operator's endpoints, or only with the certificates of a host.
+  if (!access.hasRoute) {
+    if (!access.hasGivenEndpoints) access.addEndpoints(missing.flatMap(({ clientURLs }) => clientURLs));
+    await access.chooseRoute();
+  }
+  const routed = access.hasRoute ? await orHostError(access.view()) : undefined;
+  return routed instanceof HostError ? found : missing.map((member) => describe(member, [...views, routed]));
 }
 
 /** etcd applies nothing while it hashes its database, but under this alarm it takes no writes anyway. */

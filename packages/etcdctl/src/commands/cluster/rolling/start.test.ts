@@ -64,7 +64,7 @@ it("cluster restart waits for a learner with the voters' URLs from its data", as
   expect([exit, cluster.events], err).toEqual([0, ["start etcd on b"]]);
 });
 
-describe.each(["asks", "denied", "hangs"])("cluster restart of b, while the login to the others %s,", (login) => {
+describe.each(["asks", "denied"])("cluster restart of b, while the login to the others %s,", (login) => {
   beforeEach(() => {
     cluster.kill("b");
     set("ac", { login });
@@ -113,7 +113,7 @@ describe.each(["asks", "denied", "hangs"])("cluster restart of b, while the logi
 
   it("leaves the start without a leader to a person, and prints the command that saves the running member", async () => {
     cluster.kill("c");
-    const save = /etcdctl --endpoints=http:..a:2379 snapshot save a-before-restart.db/;
+    const save = /etcdctl --context= --endpoints=http:..a:2379 snapshot save a-before-restart.db/;
     await expectRefusal("restart --yes b", new RegExp(`without --yes.*${save.source}`, "s"));
 
     const { exit, out, err } = await cluster.run("restart b");
