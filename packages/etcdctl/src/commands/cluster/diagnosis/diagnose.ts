@@ -17,7 +17,6 @@ import {
   missingVoters,
   type Outage,
   positionOf,
-  standsFor,
   votersIn,
 } from "./facts.ts";
 import { canStart, isAhead, type Start, startWithLeader, startWithoutLeader } from "./start.ts";

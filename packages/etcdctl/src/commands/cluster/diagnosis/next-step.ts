@@ -8,7 +8,6 @@ import { idOf } from "../common/members.ts";
 import { heldIn } from "../job/record.ts";
 import { type Job, unlistedHosts } from "../job/state.ts";
 import { type Choice, hostsWithMinorityHash, type Diagnosis, type Join, type Recover } from "./diagnose.ts";
-import { knowsLeader } from "../common/quorum.ts";
 import {
   type FoundCluster,
   type HostState,
