@@ -247,7 +247,7 @@ class Scenario {
     if (!command) return false;
     const leader = leaderAt(
       world,
-      /--endpoints=(\S+)/.exec(line)?.[1]?.split(",") ?? this.#hosts.map((name) => `http://${name}:2379`),
+      /--endpoints=(\S+)/.exec(line)?.[1]?.split(",") ?? [...world.servers.keys()].map((name) => `http://${name}:2379`),
     );
     this.lines.push(`$ ${line}`);
     if (command === "member remove")

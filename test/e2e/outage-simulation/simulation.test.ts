@@ -7,7 +7,7 @@ import { SIGNS } from "./signs.ts";
 const SEEDS = 60;
 /** Each has found a fault that the first seeds miss, or reaches a rare diagnosis or precaution. */
 const FURTHER_SEEDS: readonly number[] = [
-  24, 25, 110, 113, 124, 130, 143, 270, 779, 2143, 2383, 3271, 6456, 7468, 9592, 11238, 14673, 17413, 34377, 49612,
+  24, 25, 110, 113, 124, 130, 143, 270, 341, 779, 2143, 2383, 3271, 6456, 7468, 9592, 11238, 14673, 17413, 34377, 49612,
   51557, 62519, 63522, 65160,
 ];
 const FURTHER_HARD_SEEDS: readonly number[] = [401, 403, 409, 413, 414, 421, 425, 428, 441, 488, 681, 712, 769];

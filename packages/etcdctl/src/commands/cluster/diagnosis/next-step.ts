@@ -163,7 +163,7 @@ function recoverStep({ cluster }: Recover, { invocation, outage }: StepContext):
   }
 
   const moved = cluster.hosts.filter(({ newPeerUrls }) => newPeerUrls);
-  if (outage.hosts.some(({ record }) => record?.isBlocked))
+  if (outage.job?.phase !== "superseded" && outage.hosts.some(({ record }) => record?.isBlocked))
     return step(
       "recover",
       "A `cluster recover` is unfinished, and keeps etcd from starting. Unless it is still running, repeat it:",
@@ -241,10 +241,13 @@ function unreadableStep(unreadable: readonly HostState[], context: StepContext):
   );
 }
 
-/** Returns the listed hosts, and the job's other ones. */
-function hostsOf(job: Job, { operands }: StepContext): Operand[] {
+/** Returns the listed hosts, and the job's other ones. One that could not be examined is left out, unless the job may have it. */
+function hostsOf(job: Job, { operands, outage }: StepContext): Operand[] {
   const unlisted = unlistedHosts(job).map((text) => parseOperand(text, ""));
-  return [...operands, ...unlisted.filter(({ address }) => !operands.some((each) => each.address === address))];
+  const isIn = (all: readonly Operand[], { address }: Operand): boolean => all.some((each) => each.address === address);
+  const unexamined = job.record.hosts ? outage.unexamined.map(({ operand }) => operand) : [];
+  const listed = operands.filter((each) => !isIn(unexamined, each) || isIn(unlisted, each));
+  return [...listed, ...unlisted.filter((each) => !isIn(listed, each))];
 }
 
 function finishRestoreStep(job: Job, context: StepContext): Step {

@@ -339,7 +339,7 @@ describe.each([
     const { exit, err } = await cluster.run("unblock a b c");
     expect([exit, err, withBlocked("etcd")]).toEqual([1, expect.stringContaining("another cluster"), "c"]);
     const { commands } = await doctor();
-    expect(commands.join()).not.toMatch(/unblock|cluster restore/);
+    expect((await cluster.run("doctor a b c")).out).not.toMatch(/unblock|unfinished/);
     await succeed(commands[0]!);
     expect([(await doctor()).exit, withActive("etcd"), leftovers()]).toEqual([0, "abc", []]);
   });
