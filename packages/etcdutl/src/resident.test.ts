@@ -11,13 +11,16 @@ import type { ToolIo } from "./context.ts";
 import { runResident } from "./resident.ts";
 import { runCli } from "./run.ts";
 
-/** Returns the replies, without the greeting. */
+/** Returns the replies, without the greeting and the signs of progress. */
 async function send(call: Call, run: (io: ToolIo) => Promise<number>): Promise<unknown[]> {
   const lines: string[] = [];
   const input = { pieces: () => Readable.from([Buffer.from(`${JSON.stringify({ id: 1, ...call })}\n`)]) };
   const io = { env: {}, input, out: { write: (line: string) => lines.push(line) }, treatOutputAs() {} };
   await runResident(io as unknown as Io, run);
-  return lines.slice(1).map((line) => JSON.parse(line));
+  return lines
+    .slice(1)
+    .map((line) => JSON.parse(line))
+    .filter((reply) => "code" in reply);
 }
 
 it.runIf(process.platform === "linux")(

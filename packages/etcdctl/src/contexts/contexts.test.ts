@@ -417,7 +417,7 @@ test("the commands that count as changes are these", () => {
       .join(", "),
   ).toBe(
     "alarm disarm, auth disable, auth enable, check datascale, check perf, cluster defrag, cluster join, cluster recover, " +
-      "cluster restart, cluster restore, compaction, defrag, del, downgrade cancel, " +
+      "cluster restart, cluster restore, cluster unblock, compaction, defrag, del, downgrade cancel, " +
       "downgrade enable, edit, elect, import, lease grant, lease keep-alive, lease revoke, lock, member add, member promote, " +
       "member remove, member replace, member update, move-leader, put, revert, role add, role delete, " +
       "role grant-permission, role revoke-permission, space recover, user add, user delete, user grant-role, " +
